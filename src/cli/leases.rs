@@ -10,6 +10,9 @@ use super::words::count;
 pub(crate) fn note_skipped(leases: u64, output: &mut Output) {
     if leases > 0 {
         let leases = count(leases, "lease was", "leases were");
-        output.note(&format!("{leases} skipped, because a lease is valid only if it is acquired"));
+        output.note(&format!(
+            "{leases} skipped, because a lease is valid only if it is acquired; `put KEY VALUE` \
+             writes any text"
+        ));
     }
 }

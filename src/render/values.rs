@@ -11,7 +11,7 @@ use super::{JsonBytes, json_line};
 use crate::client::{GetResponse, PutResponse, Versioned};
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::shell;
-use crate::wire::{Outcome, ShownValue, Source, Version};
+use crate::wire::{Outcome, ShownValue, Source, StoredLease, Version};
 
 /// A key's live values in the order of their displayed numbers: by timestamp, then by dot.
 #[derive(Debug, Clone)]
@@ -28,6 +28,8 @@ pub(crate) struct LiveValue {
     pub written_at_ms: u64,
     pub expires_at_ms: Option<u64>,
     pub bytes: Bytes,
+    /// Whether it is known to be no lease, although it reads like one.
+    pub imitates_lease: bool,
 }
 
 impl From<&ShownValue> for LiveValue {
@@ -39,6 +41,7 @@ impl From<&ShownValue> for LiveValue {
             written_at_ms: value.written_at,
             expires_at_ms: value.expires_at,
             bytes: value.bytes.clone(),
+            imitates_lease: value.imitates_lease,
         }
     }
 }
@@ -52,6 +55,7 @@ impl NumberedValues {
             written_at_ms: value.meta.stamp,
             expires_at_ms: value.meta.expires_at(),
             bytes: value.bytes.clone(),
+            imitates_lease: StoredLease::is_imitated_by(value),
         };
         let mut sorted: Vec<_> = reply.values.iter().collect();
         sorted.sort_by_key(|(dot, value)| (value.meta.stamp, *dot));
@@ -185,6 +189,9 @@ pub(super) struct ValueJson {
     written_by: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
+    /// False if an import must not take the value for a lease.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    is_lease: Option<bool>,
 }
 
 impl From<LiveValue> for ValueJson {
@@ -197,6 +204,7 @@ impl From<LiveValue> for ValueJson {
             written_at: words::time(shown.written_at_ms),
             written_by: shown.written_by,
             expires_at: shown.expires_at_ms.map(words::time),
+            is_lease: shown.imitates_lease.then_some(false),
         }
     }
 }

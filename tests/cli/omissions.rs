@@ -91,6 +91,9 @@ fn no_import_revives_a_lease_or_hides_a_missing_log() {
     }
     super::silent::redis_replies(&old, ["RD.LEASE ACQUIRE redis 3600000".to_owned()].into_iter());
     old.run(&["put", "note", "lease 7 0 ann"]).with(0);
+    old.run(&["put", "memo", "lease 7 0 ann", "--ttl", "1h"]).with(0);
+    let once = r#"SET once "lease 7 12345678901234 ann" NX EX 3600"#;
+    super::silent::redis_replies(&old, [once.to_owned()].into_iter());
     old.run(&["put", "offer", "lease 12 24 months", "--ttl", "1h"]).with(0);
     let as_commands = old.typed("export --format resp").with(0).out;
     assert!(as_commands.contains("24 months") && !as_commands.contains("job"), "{as_commands}");
@@ -99,6 +102,7 @@ fn no_import_revives_a_lease_or_hides_a_missing_log() {
     assert_eq!(old.stop(), 0);
 
     let new = Peer::start(&dir.path().join("new"));
+    let texts = "memo\nnote\noffer\nonce\n";
     for args in [
         &["import", &file][..],
         &["import", &backup],
@@ -106,9 +110,15 @@ fn no_import_revives_a_lease_or_hides_a_missing_log() {
         &["put", "--lines", &file],
     ] {
         assert_says(&new.run(args).with(0), "3 leases were skipped");
-        assert_eq!(new.typed("keys").with(0).out, "note\noffer\n");
-        new.fed(&["delete", "--lines", "-"], b"note\noffer\n").with(0);
+        assert_eq!(new.typed("keys").with(0).out, texts);
+        new.fed(&["delete", "--lines", "-"], texts.as_bytes()).with(0);
     }
+    new.fed(&["import", "-"], br#"{"key":"own","value":"lease 7 0 ann","ttl":"1h"}"#).with(0);
+    assert_eq!(new.typed("get own").with(0).out, "lease 7 0 ann");
+    let lines = b"text\tlease 7 12345678901234 ann\ncopy\tlease 7 9182736450918273645 ann\n";
+    assert_says(&new.fed(&["put", "--lines", "-"], lines).with(0), "1 lease was skipped");
+    assert_eq!(new.typed("keys").with(0).out, "own\ntext\n");
+    assert_says(&new.typed("lease release text 7").with(7), "not a lease");
     std::fs::remove_dir_all(format!("{data}/shard-1")).expect("a log");
     assert_says(&new.run(&["import", &data]).with(1), "shard-1: this log or its end is missing");
 }

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use serde_json::json;
 
 use super::history::{eventually, json_lines, mark};
-use super::process::{Peer, directory, run};
+use super::process::{Ended, Peer, directory, run};
 
 const JOBS: &str = r#"{"bucket":"serial:q","key":"jobs","data_type":"list","members":[{"index":0,"value":"b"},{"index":1,"value":"a"},{"index":2,"value":"b"}]}"#;
 
@@ -28,6 +28,24 @@ fn a_transaction_changes_all_keys_or_none() {
     }
     let refused = peer.typed("transact -b bank --put ann 1").with(2);
     assert!(refused.err.contains("serial:bank"), "{}", refused.err);
+}
+
+#[test]
+fn an_export_of_a_serial_bucket_keeps_texts_like_leases_and_passes_keys_that_have_gone() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let text = "lease 7 9182736450918273645 ann";
+    peer.run(&["put", "text", text, "-b", "serial:db256"]).with(0);
+    peer.typed("lease acquire real --ttl 1h -b serial:db256").with(0);
+    // Some of these expire between the list of an export and its reads.
+    let expiring = (0..600).map(|key| format!("SET k{key} v PX {}", 200 + 5 * key));
+    super::silent::redis_replies(&peer, std::iter::once("SELECT 256".to_owned()).chain(expiring));
+    let has_two_lines = |ended: &Ended| ended.out.lines().count() == 2;
+    let exported = eventually(&peer, "export -b serial:db256", has_two_lines).with(0).out;
+    peer.fed(&["delete", "--lines", "-", "-b", "serial:db256"], b"text\nreal\n").with(0);
+    peer.fed(&["import", "-"], exported.as_bytes()).with(0);
+    assert_eq!(peer.typed("keys -b serial:db256").with(0).out, "text\n");
+    assert_eq!(peer.typed("get text -b serial:db256").with(0).out, text);
 }
 
 #[test]

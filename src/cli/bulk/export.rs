@@ -166,7 +166,9 @@ impl Worker {
             self.send(key, self.client.get(key).consistency(chosen).into_request(), done).await;
         while let LineOutcome::Read(read) = &how {
             let got = &read.1;
-            if got.values.len() + usize::from(got.omitted) >= usize::from(listed) {
+            // A read of a serial bucket misses nothing, and asks a quorum whatever its level.
+            if got.values.len() + usize::from(got.omitted) >= usize::from(listed) || key.is_serial()
+            {
                 break;
             }
             let more = Level::Count(got.needed.saturating_add(1));

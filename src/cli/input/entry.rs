@@ -9,6 +9,9 @@ use crate::text::NotText;
 use crate::wire::KeyTypes;
 use crate::wire::StoredLease;
 
+/// All but one in 18,000 of the random IDs of leases are at least this large.
+const RANDOM_ID_MIN: u64 = 10_u64.pow(15);
+
 /// The parts that are needed of each record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wanted {
@@ -33,6 +36,8 @@ pub(crate) struct Entry {
     pub writers: Vec<Option<String>>,
     /// When each value expires, where the record says so. Empty in formats that cannot say it.
     pub expiries: Vec<Option<Expiry>>,
+    /// Whether each value is a lease, where the record says so. Empty in formats that cannot say it.
+    pub are_leases: Vec<Option<bool>>,
     /// The number of values according to a list of keys; 0 if the record does not say.
     pub siblings: u16,
     /// All types of the key, if the record says so.
@@ -57,17 +62,30 @@ impl Entry {
         self.expiries.get(index).copied().flatten()
     }
 
+    /// Whether the value with this index is a lease.
+    fn is_lease(&self, index: usize) -> bool {
+        let value = &self.values[index];
+        // Only an export names writers. Any other record must have an ID that no person would choose.
+        let is_exported = self.writers.get(index).is_some_and(Option::is_some);
+        self.are_leases.get(index) != Some(&Some(false))
+            && StoredLease::is_genuine(value, self.expiry(index).is_some())
+            && (is_exported || StoredLease::decode(value).is_some_and(|it| it.id >= RANDOM_ID_MIN))
+    }
+
     /// Removes the values that are leases, and returns their number.
     pub(crate) fn remove_leases(&mut self) -> usize {
         let before = self.values.len();
         for index in (0..before).rev() {
-            if StoredLease::is_genuine(&self.values[index], self.expiry(index).is_some()) {
+            if self.is_lease(index) {
                 self.values.remove(index);
                 if index < self.writers.len() {
                     self.writers.remove(index);
                 }
                 if index < self.expiries.len() {
                     self.expiries.remove(index);
+                }
+                if index < self.are_leases.len() {
+                    self.are_leases.remove(index);
                 }
             }
         }

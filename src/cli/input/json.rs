@@ -58,6 +58,7 @@ struct SiblingJson<'a> {
     value: Option<&'a RawValue>,
     value_base64: Option<String>,
     written_by: Option<String>,
+    is_lease: Option<bool>,
     #[serde(borrow)]
     expires_at: Option<&'a RawValue>,
     #[serde(borrow)]
@@ -122,6 +123,7 @@ pub(super) fn entry(line: &[u8], number: u64, wanted: Wanted) -> Parsed {
         return Err(wrong("some of its conflicting values are not in it (`omitted`)"));
     }
     let (mut values, mut writers, mut expiries) = (Vec::new(), Vec::new(), Vec::new());
+    let mut are_leases = Vec::new();
     let alone = SiblingJson {
         value: said.value,
         value_base64: said.value_base64,
@@ -135,6 +137,7 @@ pub(super) fn entry(line: &[u8], number: u64, wanted: Wanted) -> Parsed {
             (Some(_), Some(_)) => return Err(wrong("it has both `value` and `value_base64`")),
         }
         writers.push(one.written_by);
+        are_leases.push(one.is_lease);
         let own = expiry(&field(one.expires_at), &field(one.ttl))?;
         let shared = || expiry(&field(said.expires_at), &field(said.ttl));
         expiries.push(if own.is_some() { own } else { shared()? });
@@ -193,7 +196,18 @@ pub(super) fn entry(line: &[u8], number: u64, wanted: Wanted) -> Parsed {
     let names = said.data_types.and_then(|it| serde_json::from_str::<Vec<&str>>(it.get()).ok());
     let types = names.into_iter().flatten().filter_map(KeyTypes::named).collect();
     let (bucket, siblings) = (said.bucket, said.siblings);
-    Ok(Some(Entry { bucket, key, values, writers, expiries, siblings, types, typed, ignored }))
+    Ok(Some(Entry {
+        bucket,
+        key,
+        values,
+        writers,
+        expiries,
+        are_leases,
+        siblings,
+        types,
+        typed,
+        ignored,
+    }))
 }
 
 /// The error for a line whose contents do not have the form of its `data_type`.

@@ -98,9 +98,14 @@ impl StoredLease {
         value.meta.operation == 0 && Self::is_genuine(&value.bytes, value.meta.ttl_ms.is_some())
     }
 
+    /// Whether a stored value is no lease, although its text would pass for one.
+    pub fn is_imitated_by(value: &Value) -> bool {
+        !Self::is_in(value) && Self::is_genuine(&value.bytes, value.meta.ttl_ms.is_some())
+    }
+
     /// Reads a value, unless it is not that of a lease.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut words = str::from_utf8(bytes).ok()?.strip_prefix("lease ")?.splitn(3, ' ');
+        let mut words = str::from_utf8(bytes.strip_prefix(b"lease ")?).ok()?.splitn(3, ' ');
         let (fence, id) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
         let holder = words.next().filter(|it| it.len() <= NAME_BYTES_MAX)?.to_owned();
         Some(StoredLease { fence, id, holder })

@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 use thiserror::Error;
 
+use super::StoredLease;
 use super::{GetReply, Source};
 use crate::causality::{Dot, DotSet, Meta, Value};
-use crate::types::DataType;
+use crate::types::{DataType, base_of};
 
 /// Identifies the content of a key. Every write gives the key a new version, even one of the same
 /// bytes. A change of the TTL does not. Versions have no order.
@@ -108,6 +109,9 @@ pub struct ShownValue {
     pub written_at: u64,
     /// When it expires, in milliseconds since 1970.
     pub expires_at: Option<u64>,
+    /// Whether it only reads like a lease. Since protocol 9.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub imitates_lease: bool,
 }
 
 impl KeyState {
@@ -122,11 +126,14 @@ impl KeyState {
 
     /// The reply of a plain read that has found this state, and has met its level.
     pub fn into_reply(self) -> GetReply {
-        let value = |ShownValue { dot, bytes, writer, written_at: stamp, expires_at }| {
-            let ttl_ms = expires_at.map(|at| at.saturating_sub(stamp));
-            let meta = Meta { operation: 0, stamp, writer, ttl_ms, context: DotSet::EMPTY };
-            (dot, Value { meta, bytes })
-        };
+        let value =
+            |ShownValue { dot, bytes, writer, written_at: stamp, expires_at, imitates_lease }| {
+                let ttl_ms = expires_at.map(|at| at.saturating_sub(stamp));
+                // Any operation ID tells such a text from a lease.
+                let operation = if imitates_lease { base_of(dot) } else { 0 };
+                let meta = Meta { operation, stamp, writer, ttl_ms, context: DotSet::EMPTY };
+                (dot, Value { meta, bytes })
+            };
         let (values, context) = (self.values.into_iter().map(value).collect(), self.context);
         GetReply { values, omitted: 0, context, answered: 0, needed: 0, source: Source::Owners }
     }
@@ -139,9 +146,18 @@ impl KeyState {
 }
 
 impl From<(Dot, Value)> for ShownValue {
-    fn from((dot, Value { meta, bytes }): (Dot, Value)) -> Self {
+    fn from((dot, value): (Dot, Value)) -> Self {
+        let imitates_lease = StoredLease::is_imitated_by(&value);
+        let Value { meta, bytes } = value;
         let expires_at = meta.expires_at();
-        ShownValue { dot, bytes, writer: meta.writer, written_at: meta.stamp, expires_at }
+        ShownValue {
+            dot,
+            bytes,
+            writer: meta.writer,
+            written_at: meta.stamp,
+            expires_at,
+            imitates_lease,
+        }
     }
 }
 

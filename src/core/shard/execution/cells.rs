@@ -10,8 +10,10 @@ use crate::key::Key;
 use crate::shard::fast_path_switch::is_enabled;
 use crate::shard::replies::sizes::{DOT_BYTES, encoded_set_bytes};
 use crate::storage::{Disk, ValuePointer};
-use crate::types::{Authorship, Cell, Content, DataType, Run, Section, Subkey, list, versions_of};
-use crate::wire::CommandError;
+use crate::types::{
+    Authorship, Cell, Content, DataType, Run, Section, Subkey, base_of, list, versions_of,
+};
+use crate::wire::{CommandError, StoredLease};
 
 /// Reading this many bytes counts as one more step.
 const BYTES_PER_STEP: u32 = 4096;
@@ -255,7 +257,13 @@ impl<D: Disk> Execution<'_, D> {
         deadline: Option<u64>,
         context: DotSet,
     ) -> (Dot, Meta) {
-        let operation = self.request.operation.filter(|_| !key.is_subkey()).map_or(0, u128::from);
+        let operation = match self.request.operation {
+            _ if key.is_subkey() => 0,
+            Some(operation) => operation.get(),
+            // Only its operation ID tells such a text from a lease, which has none.
+            None if StoredLease::decode(&bytes).is_some() => base_of(self.next_dot()),
+            None => 0,
+        };
         let meta = Meta { operation, ..self.meta(deadline, context) };
         self.write_with(key, Value { meta, bytes })
     }

@@ -236,6 +236,10 @@ impl<D: Disk> Execution<'_, D> {
                 let meta = Meta { operation: kept.operation(self.next_dot(), meta.stamp), ..meta };
                 self.write_with(self.key.clone(), Value { meta, bytes: value.clone() })
             }
+            None if progress.is_lease => {
+                let meta = self.meta(deadline, context);
+                self.write_with(self.key.clone(), Value { meta, bytes: value.clone() })
+            }
             None => self.write(self.key.clone(), value.clone(), deadline, context),
         };
         Ok(progress.before.take().expect("it was noted above").0)

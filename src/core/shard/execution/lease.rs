@@ -37,7 +37,8 @@ impl<D: Disk> Execution<'_, D> {
     }
 
     fn hold(&mut self, lease: &StoredLease, ttl_ms: u64) -> Result<bool, Stop> {
-        self.set(&lease.encode(), Expiry::In(ttl_ms), false, &mut Progress::default())?;
+        let mut progress = Progress { is_lease: true, ..Progress::default() };
+        self.set(&lease.encode(), Expiry::In(ttl_ms), false, &mut progress)?;
         Ok(true)
     }
 
@@ -51,7 +52,10 @@ impl<D: Disk> Execution<'_, D> {
             return Err(CommandError::NotALease.into());
         }
         let values = self.cell(DataType::String, b"")?.values;
-        let leases = values.iter().map(|(_, value)| StoredLease::decode(&value.bytes));
+        // A text that another command has written has an operation ID.
+        let leases = values
+            .iter()
+            .map(|(_, it)| StoredLease::decode(&it.bytes).filter(|_| it.meta.operation == 0));
         let leases = leases.collect::<Option<Vec<_>>>().ok_or(CommandError::NotALease)?;
         Ok(leases.into_iter().max_by_key(|it| it.fence))
     }

@@ -94,6 +94,8 @@ pub(super) struct Progress {
     seen: Option<DotSet>,
     /// The source of the TTL that the command keeps.
     kept: Option<KeptTtl>,
+    /// Whether the value that the command writes is a lease.
+    is_lease: bool,
     /// The state of a command on the key's history.
     history: Option<Box<history::Progress>>,
 }

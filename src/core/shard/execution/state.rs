@@ -61,6 +61,7 @@ impl<D: Disk> Execution<'_, D> {
             writer: latest.writer,
             written_at: latest.written_at,
             expires_at,
+            imitates_lease: false,
         }))
     }
 
