@@ -99,6 +99,13 @@ impl KeyPages {
         KeyPages { is_sorted: false, ..self }
     }
 
+    /// Begins the list again, in token order.
+    pub(super) fn restart_unsorted(&mut self) {
+        self.is_sorted = false;
+        self.next = Some(String::new());
+        self.missing.clear();
+    }
+
     /// Whether the keys come in byte order. That is certain only after the first page.
     pub(super) fn is_sorted(&self) -> bool {
         self.is_sorted

@@ -268,6 +268,46 @@ fn many_keys_are_deleted_by_lines_or_by_their_beginning() {
 }
 
 #[test]
+fn many_keys_are_deleted_together_and_no_others() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let table: String = (0..6000).map(|n| format!("k{n:04}\t{n}\n")).collect();
+    peer.fed(&["put", "--lines", "-"], table.as_bytes()).with(0);
+    peer.typed("set add k0005s tea").with(0);
+    for bucket in ["carts", "serial:jobs"] {
+        peer.run(&["put", "k0003", "x", "-b", bucket]).with(0);
+    }
+    let batched = || {
+        let metrics = super::upgrades::metrics(&peer);
+        let count =
+            metrics.lines().find_map(|it| it.strip_prefix("ringdove_batched_commands_total "));
+        count.expect("the metric").parse::<u64>().expect("a count")
+    };
+
+    let told = peer.typed("delete --prefix k --start k0002 --end k5999 --yes").with(0).out;
+    assert!(told.starts_with("5,998 keys: 5,998 deleted, 0 unknown, 0 failed"), "{told}");
+    assert_eq!(peer.typed("keys").with(0).out, "k0000\nk0001\nk5999\n");
+    let together = batched();
+    assert!(together > 3000, "{together} deletes were batched");
+    peer.typed("delete --prefix k5 --yes --in-flight 1").with(0);
+    assert_eq!(batched(), together, "a low --in-flight is kept to");
+
+    // Lines of several buckets, a repeated one, and an invalid one.
+    let lines = [
+        r#"{"key":"k0000"}"#,
+        r#"{"bucket":"carts","key":"k0001"}"#,
+        r#"{"bucket":"serial:jobs","key":"k0003"}"#,
+        r#"{"key":"k0000"}"#,
+        r#"{"bucket":"no bucket","key":"k0001"}"#,
+    ];
+    let told = peer.fed(&["delete", "--lines", "-"], lines.join("\n").as_bytes()).with(1).out;
+    assert!(told.starts_with("5 lines: 4 deleted, 0 unknown, 1 failed"), "{told}");
+    assert_eq!(peer.typed("keys").with(0).out, "k0001\n");
+    assert_eq!(peer.typed("keys -b carts").with(0).out, "k0003\n");
+    assert_eq!(peer.typed("keys -b serial:jobs").with(0).out, "");
+}
+
+#[test]
 fn a_list_without_a_quorum_names_the_members_that_are_missing() {
     let dir = directory();
     let seeds: Vec<String> = (0..3).map(|_| free_addr().to_string()).collect();

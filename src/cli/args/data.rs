@@ -242,7 +242,7 @@ pub(crate) struct LinesArgs {
         value_name = "N",
         env = "RINGDOVE_IN_FLIGHT",
         hide_env = true,
-        default_value_t = 128,
+        default_value_t = IN_FLIGHT_DEFAULT,
         value_parser = clap::value_parser!(u16).range(1..=256)
     )]
     pub in_flight: u16,
@@ -286,6 +286,9 @@ majority of the key's replicas. If the condition does not hold, the command exit
 --lines reads UTF-8 and UTF-16, with any line ends, and gzip. A file that looks like another format
 is refused before anything is written. Values keep their `expires_at` or `ttl`, and those that have
 expired are counted and left out. Ctrl-C stops it and prints how many lines were written.";
+
+/// The default of `--in-flight`.
+pub(crate) const IN_FLIGHT_DEFAULT: u16 = 128;
 
 /// The arguments of `put`.
 #[derive(Debug, Clone, Args)]

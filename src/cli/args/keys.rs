@@ -113,7 +113,7 @@ pub(crate) struct PaceArgs {
         value_name = "N",
         env = "RINGDOVE_IN_FLIGHT",
         hide_env = true,
-        default_value_t = 128,
+        default_value_t = super::IN_FLIGHT_DEFAULT,
         value_parser = clap::value_parser!(u16).range(1..=256)
     )]
     pub in_flight: u16,

@@ -43,8 +43,8 @@ pub(crate) use cluster::{
     copy_count, founder_count, shard_count,
 };
 pub(crate) use data::{
-    BucketArgs, DeleteArgs, GetArgs, KeyArgs, KeyEncoding, LinesArgs, LinesFormat, OptionArgs,
-    PutArgs, ReadArgs, WriteArgs,
+    BucketArgs, DeleteArgs, GetArgs, IN_FLIGHT_DEFAULT, KeyArgs, KeyEncoding, LinesArgs,
+    LinesFormat, OptionArgs, PutArgs, ReadArgs, WriteArgs,
 };
 pub(crate) use history::{HistoryArgs, RevertArgs};
 pub(crate) use keys::{BoundArgs, ExportArgs, ExportFormat, ImportArgs, KeysArgs};

@@ -22,7 +22,7 @@ use super::shortfalls::Shortfalls;
 use super::source::{InputFormat, Source, TextStream};
 use super::ttls::Ttls;
 use super::{AS_SAID, LineSource, NOTHING_SENT};
-use crate::cli::args::{Common, LinesArgs};
+use crate::cli::args::{Common, IN_FLIGHT_DEFAULT, LinesArgs};
 use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -33,6 +33,7 @@ use crate::cli::words::count;
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::rt;
 use crate::text::NotText;
+use crate::wire::{Consistency, DeleteKeys};
 
 /// The number of lines read ahead of the workers.
 const READ_AHEAD_LINES: usize = 256;
@@ -64,7 +65,9 @@ impl Job<'_> {
         // line.
         Key::new(self.bucket.unwrap_or(DEFAULT_BUCKET), b"k")?;
         let source = Source::open(text, output)?;
-        let (lines, to_do) = async_channel::bounded(READ_AHEAD_LINES);
+        let read_ahead =
+            if self.deletes_together() { DeleteKeys::KEYS_MAX } else { READ_AHEAD_LINES };
+        let (lines, mut to_do) = async_channel::bounded(read_ahead);
         let (done, ended) = async_channel::bounded(READ_AHEAD_LINES);
         let stop = Arc::new(AtomicBool::new(false));
         let (interrupted, bell) = async_channel::bounded(1);
@@ -118,6 +121,7 @@ impl Job<'_> {
         let work = Worker {
             client,
             bucket,
+            input: to_do.clone(),
             stop,
             request: self.request,
             refusals,
@@ -127,6 +131,11 @@ impl Job<'_> {
             shortfalls: Arc::clone(&shortfalls),
             begun: Arc::default(),
         };
+        if self.deletes_together() {
+            let (rest, left) = async_channel::bounded(READ_AHEAD_LINES);
+            to_do = left;
+            rt::spawn(work.clone().delete_together(rest, done.clone())).detach();
+        }
         for _ in 0..self.lines.in_flight {
             rt::spawn(work.clone().run(to_do.clone(), done.clone())).detach();
         }
@@ -182,6 +191,12 @@ impl Job<'_> {
             }
             Err(panic) => std::panic::resume_unwind(panic),
         }
+    }
+
+    /// Whether many keys are deleted with one request. Whoever lowers `--in-flight` wants a gentler pace.
+    fn deletes_together(&self) -> bool {
+        matches!(self.request, BulkAction::Delete { chosen } if chosen == Consistency::default())
+            && self.lines.in_flight >= IN_FLIGHT_DEFAULT
     }
 
     fn wanted(&self) -> Wanted {

@@ -17,6 +17,7 @@
 mod backpressure;
 mod begun;
 mod collect;
+mod delete;
 mod export;
 mod exported;
 mod import;

@@ -91,6 +91,8 @@ pub(super) struct Worker {
     pub client: Client,
     /// The bucket from the command line, if any.
     pub bucket: Option<String>,
+    /// The lines as the reader sends them.
+    pub input: Receiver<Line>,
     pub stop: Arc<AtomicBool>,
     pub request: BulkAction,
     pub refusals: Refusals,
@@ -171,7 +173,7 @@ impl Worker {
                     self.stop.store(true, Ordering::Relaxed);
                     // The reader may be blocked on its input, and so never close the channel. Lines
                     // that are already queued are still received, and reported as not sent.
-                    lines.close();
+                    self.input.close();
                 }
                 LineOutcome::Read(read) => {
                     permit.grow(read.1.values.iter().map(|(_, value)| value.bytes.len()).sum());
@@ -189,12 +191,17 @@ impl Worker {
         }
     }
 
-    fn is_stopped(&self) -> bool {
+    /// The bucket that the command or else the line names.
+    pub(super) fn bucket_of<'a>(&'a self, entry: &'a Entry) -> Option<&'a str> {
+        self.bucket.as_deref().or(entry.bucket.as_deref())
+    }
+
+    pub(super) fn is_stopped(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
     }
 
     async fn line(&self, mut entry: Entry, done: &Sender<WorkerEvent>) -> LineOutcome {
-        let bucket = self.bucket.as_deref().or(entry.bucket.as_deref());
+        let bucket = self.bucket_of(&entry);
         let key = match Key::new(bucket.unwrap_or(crate::key::DEFAULT_BUCKET), &entry.key) {
             Ok(key) => key,
             Err(why) => return LineOutcome::Failed(why.to_string()),

@@ -5,9 +5,12 @@
 //!
 //! | field of a command's body | form |
 //! |---|---|
-//! | flags: 1 for RESP3, 2 if writes are strict | u8 |
+//! | flags: 1 for RESP3, 2 if writes are strict, 4 for a bare delete, 8 if a TTL follows | u8 |
 //! | the connection's bucket, and its name | two runs of UTF-8 |
-//! | the command | the rest |
+//! | the default TTL of the bucket, in milliseconds | u64, or nothing |
+//! | the command, or the key of a bare delete | the rest |
+//!
+//! A *bare delete* is one of many that a client has asked for at once. It has an empty reply.
 //!
 //! A reply begins with a byte for the statistics: 1 if the command has found its key, 2 if it has
 //! missed it, and otherwise 0.
@@ -25,13 +28,16 @@ use super::step::{Settings, Step};
 use crate::causality::ValueRef;
 use crate::fields::{Reader, WriteFields};
 use crate::key::{KEY_BYTES_MAX, Key};
+use crate::ring::BucketPolicy;
 use crate::wire::{
     BATCHED_BYTES_MAX, Basis, BatchedCommand, Command, CommandResult, CommandRunner, Commands,
-    ConfirmedReplica, KeyAccess, Level, PlainKey, Request,
+    ConfirmedReplica, KeyAccess, Level, PlainKey, Put, Request,
 };
 
 const IS_RESP3: u8 = 1;
 const IS_STRICT: u8 = 2;
+const IS_DELETE: u8 = 4;
+const HAS_TTL: u8 = 8;
 /// The index of `GET` in the table of commands.
 const GET: usize = 0;
 
@@ -73,24 +79,40 @@ fn put_key(bucket: &[u8], key: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(key);
 }
 
+/// Appends the body of a batched command that deletes a key without reading it. Its access is
+/// [`KeyAccess::Overwrite`].
+pub fn put_batched_delete(key: &Key, out: &mut Vec<u8>) {
+    out.put_byte(IS_DELETE);
+    out.put_run(key.bucket().as_bytes());
+    out.put_run(b"");
+    out.extend_from_slice(key.key());
+}
+
 /// The body of a batched command.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Body<'a> {
     flags: u8,
     bucket: &'a [u8],
     name: &'a [u8],
+    default_ttl_ms: Option<u64>,
     command: &'a [u8],
 }
 
 impl<'a> Body<'a> {
     /// Appends the body for a command of a connection with these settings.
     #[inline]
-    pub(super) fn put(settings: &Settings, command: &[u8], out: &mut Vec<u8>) {
+    pub(super) fn put(settings: &Settings, command: &Batchable<'_>, out: &mut Vec<u8>) {
+        // As for a request, the policy is that of the node which the client talks to.
+        let ttl_ms = if command.access.writes() { settings.policy().ttl_ms } else { None };
         let version = if settings.version == Version::Three { IS_RESP3 } else { 0 };
-        out.put_byte(version | if settings.write.strict { IS_STRICT } else { 0 });
+        let strictness = if settings.write.strict { IS_STRICT } else { 0 };
+        out.put_byte(version | strictness | if ttl_ms.is_some() { HAS_TTL } else { 0 });
         out.put_run(settings.bucket.as_bytes());
         out.put_run(settings.name.as_bytes());
-        out.extend_from_slice(command);
+        if let Some(ttl_ms) = ttl_ms {
+            out.put_u64_le(ttl_ms);
+        }
+        out.extend_from_slice(command.bytes);
     }
 
     #[inline]
@@ -99,7 +121,8 @@ impl<'a> Body<'a> {
         let flags = reader.byte().ok()?;
         let bucket = reader.run().ok()?;
         let name = reader.run().ok()?;
-        Some(Body { flags, bucket, name, command: reader.rest() })
+        let default_ttl_ms = if flags & HAS_TTL != 0 { Some(reader.u64_le().ok()?) } else { None };
+        Some(Body { flags, bucket, name, default_ttl_ms, command: reader.rest() })
     }
 
     /// The command's name and arguments.
@@ -166,6 +189,7 @@ impl Runner {
             str::from_utf8(body.name).ok()?.clone_into(&mut settings.name);
             self.commands.writer = settings.writer();
         }
+        self.commands.default_ttl_ms = body.default_ttl_ms;
         settings.version = body.version();
         settings.write.strict = body.flags & IS_STRICT != 0;
         settings.now_ms = replica.now_ms();
@@ -180,13 +204,17 @@ impl Runner {
         replica: &mut dyn ConfirmedReplica,
     ) -> Option<Reply> {
         let Ok(Step::Ask(request, _)) = begin(&mut self.settings, arguments) else { return None };
-        let write = match request {
+        let mut write = match request {
             Request::Put(write) => write,
             Request::Get(_)
             | Request::Operation(_)
             | Request::Question(_)
             | Request::Cluster(_) => return None,
         };
+        write.apply_policy(&BucketPolicy {
+            ttl_ms: self.commands.default_ttl_ms,
+            ..BucketPolicy::default()
+        });
         (write.put.basis == Basis::Overwrite && replica.overwrite(write)).then_some(Reply::OK)
     }
 
@@ -222,6 +250,9 @@ impl Runner {
         out: &mut Vec<u8>,
     ) -> Option<()> {
         let body = Body::read(batched.body)?;
+        if body.flags & IS_DELETE != 0 {
+            return run_delete(&body, replica);
+        }
         let command = Batchable::of(body.command).filter(|it| it.access == batched.access)?;
         // The most frequent command needs neither its arguments nor a plan, unless it meets a counter.
         if command.index == GET {
@@ -249,6 +280,24 @@ impl Runner {
         reply.encode(body.version(), out);
         Some(())
     }
+}
+
+/// Runs a bare delete. It is never repeated, so it needs no operation ID.
+#[inline(never)]
+fn run_delete(body: &Body<'_>, replica: &mut dyn ConfirmedReplica) -> Option<()> {
+    let delete = Put {
+        key: Key::new(str::from_utf8(body.bucket).ok()?, body.command).ok()?,
+        value: None,
+        basis: Basis::Overwrite,
+        level: Level::Quorum,
+        strict: false,
+        operation: 0,
+        again: false,
+        writer: String::new(),
+        timeout_ms: 0,
+        forwarded: false,
+    };
+    replica.overwrite(delete.into()).then_some(())
 }
 
 /// Appends the reply to a `GET` that has found this encoded value.

@@ -45,7 +45,7 @@ mod source_reply;
 mod statistics;
 mod step;
 
-pub use batched::{Batchable, Runner};
+pub use batched::{Batchable, Runner, put_batched_delete};
 pub use channels::{Broker, ChannelIndex, SubscriptionChanges};
 pub use chunks::Chunks;
 pub use commands::{Support, bucket_of_database, database_of, is_script, stored_bytes, support};

@@ -55,6 +55,11 @@ pub struct BucketPolicy {
 }
 
 impl BucketPolicy {
+    /// Whether it changes nothing but the default TTL, so that commands can be batched under it.
+    pub fn sets_only_ttl(&self) -> bool {
+        BucketPolicy { ttl_ms: None, ..*self } == BucketPolicy::default()
+    }
+
     /// Whether requests could carry its levels and its TTL.
     pub fn is_valid(&self) -> bool {
         ![self.ttl_ms, self.history_ms].contains(&Some(0))

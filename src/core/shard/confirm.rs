@@ -9,12 +9,13 @@
 //! read, which then asks a replica that was late last. That is the hedged read.
 //!
 //! Invariant: a confirmation begins after the work that relies on it has arrived, and holds only under
-//! the ring that it began under. Not here: that work (`batched`, `expiry`).
+//! the ring that it began under. Not here: that work (`batched`, `expiry`, `commands`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::core::Core;
+use super::core::unsynced::DeferredAnswer;
 use super::in_flight::continuations::Ready;
 use super::in_flight::verdict::Verdict;
 use super::in_flight::waiting::Waiting;
@@ -31,6 +32,8 @@ pub(super) enum Reason {
     Commands { in_flight: usize },
     /// The removal of expired values.
     Expiry,
+    /// Sweeps, for which all replicas are asked, and answer after their fsync.
+    Sweeps,
 }
 
 /// A confirmation that waits for answers.
@@ -69,7 +72,8 @@ impl Confirmation {
     #[inline]
     fn add<D: Disk>(&mut self, core: &Core<D>, slot: Slot) -> bool {
         let Some(others) = core.replicas.others(slot) else { return false };
-        let needed = Level::Quorum.needed(others.copies()) - 1;
+        let level = if self.reason == Reason::Sweeps { Level::All } else { Level::Quorum };
+        let needed = level.needed(others.copies()) - 1;
         // The confirmation waits for the replicas that it asks anyway, so they come first.
         let mut chosen = 0;
         for question in &mut self.questions {
@@ -119,10 +123,11 @@ impl Confirmations {
             questions: Vec::new(),
             verdict: Verdict::begun_at(core.now.wall_ms),
         };
-        let asks_each_time = holds(match reason {
-            Reason::Commands { .. } => Rule::ConfirmAfterArrival,
-            Reason::Expiry => Rule::ConfirmAfterDeadline,
-        });
+        let asks_each_time = match reason {
+            Reason::Commands { .. } => holds(Rule::ConfirmAfterArrival),
+            Reason::Expiry => holds(Rule::ConfirmAfterDeadline),
+            Reason::Sweeps => true,
+        };
         let is_any_rule_off =
             !holds(Rule::ConfirmAfterArrival) || !holds(Rule::ConfirmAfterDeadline);
         let mut seen = [0_u64; SLOTS as usize / 64];
@@ -144,7 +149,10 @@ impl Confirmations {
         let id = core.ids.draw();
         for Question { peer, slots, .. } in &confirmation.questions {
             let with_fingerprint = |slot: &Slot| (*slot, core.store.clock_fingerprint(*slot));
-            let confirm = Confirm { slots: slots.iter().map(with_fingerprint).collect() };
+            let confirm = Confirm {
+                slots: slots.iter().map(with_fingerprint).collect(),
+                synced: reason == Reason::Sweeps,
+            };
             core.send(*peer, Head::slot(slots[0], id), BatchedMessage::Confirm(confirm));
             core.slow_peers.on_request_sent(*peer, core.now.elapsed);
         }
@@ -155,7 +163,7 @@ impl Confirmations {
         let patience = core.config.timeout_default / core.config.hedge_divisor;
         let wait = match reason {
             Reason::Commands { in_flight } => core.pacer.hedge_delay(in_flight, patience),
-            Reason::Expiry => patience,
+            Reason::Expiry | Reason::Sweeps => patience,
         };
         self.waiting.insert(id, core.now.elapsed + wait, 0, confirmation);
         id
@@ -240,7 +248,7 @@ pub(super) fn on_confirm<D: Disk>(
     core: &mut Core<D>,
     from: MemberNumber,
     head: Head,
-    Confirm { slots }: Confirm,
+    Confirm { slots, synced }: Confirm,
 ) {
     // With the same ring, the sender has asked only for slots in which this replica counts.
     let counts = head.epoch == core.epoch()
@@ -256,5 +264,9 @@ pub(super) fn on_confirm<D: Disk>(
     if clocks.len() > core.config.clocks_max {
         return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
     }
-    core.send(from, head, BatchedMessage::Confirmed(Clocks { clocks }));
+    if synced {
+        core.answer_when_synced(DeferredAnswer::Confirmed(from, head, Clocks { clocks }));
+    } else {
+        core.send(from, head, BatchedMessage::Confirmed(Clocks { clocks }));
+    }
 }

@@ -153,7 +153,7 @@ pub struct Shard<D: Disk> {
     gets: Gets,
     /// The batched commands that run here or were forwarded.
     batches: Batches,
-    /// The confirmations of slots, for batched commands and for the removal of expired values.
+    /// The confirmations of slots, for batched commands and for background removals.
     confirmations: Confirmations,
     /// Requests of clients that were forwarded to a replica.
     forwards: Forwards,
@@ -238,6 +238,7 @@ impl<D: Disk> Shard<D> {
             hints: &mut self.hints,
             forwards: &mut self.forwards,
             anti_entropy: &mut self.anti_entropy,
+            confirmations: &mut self.confirmations,
         }
     }
 

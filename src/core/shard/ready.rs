@@ -62,7 +62,9 @@ impl<D: Disk> Shard<D> {
                     self.coordinator().on_group_answered(id, *response)
                 }
                 Ready::Confirmed(id, verdict) => {
-                    if !self.run_confirmed(id, &verdict) {
+                    if !self.run_confirmed(id, &verdict)
+                        && !self.coordinator().on_sweeps_confirmed(id, &verdict)
+                    {
                         let (core, puts, gets) = (&mut self.core, &mut self.puts, &mut self.gets);
                         self.removals.on_confirmed(core, puts, gets, (id, &verdict));
                     }

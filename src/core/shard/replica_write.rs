@@ -7,7 +7,7 @@
 use super::core::Core;
 use super::core::unsynced::DeferredAnswer;
 use super::in_flight::continuations::{AfterFsync, Coordinator};
-use super::put::check_uncovered;
+use super::put::{check_uncovered, is_simple_delete};
 use super::replies::Head;
 use crate::causality::{Delta, Dot, DotSet, Value};
 use crate::key::Key;
@@ -114,8 +114,7 @@ pub(super) fn store_fast<D: Disk>(
             core.observe(value.stamp());
             core.store.stage_value((slot, token, key), found, dot, value);
         }
-        // Renewals that the delete has not seen may be owed to a concurrent value.
-        None if found.renewed || !holds(Rule::DeleteLog) => return false,
+        None if !is_simple_delete(&found) => return false,
         None => core.store.stage_delete((slot, token, key), dot),
     }
     core.staged();

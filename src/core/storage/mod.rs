@@ -83,7 +83,8 @@ pub use store::jobs::{SegmentJob, SegmentJobResult, SyncJob};
 pub use store::listed::IndexedKey;
 pub use store::{Opened, Options, Store};
 pub use types::{
-    Batch, Body, HintHead, HintId, LogEnd, Position, ReadResult, ValuePointer, VictimSegments,
+    Batch, Body, HintHead, HintId, KeyUse, LogEnd, Position, ReadResult, ValuePointer,
+    VictimSegments,
 };
 
 crate::released_names!(storage);

@@ -96,3 +96,12 @@ pub enum ReadResult {
     /// [`Store::decode`](super::Store::decode).
     Later(ReadTicket),
 }
+
+/// What a command will do with its key, for a prefetch.
+#[derive(Debug, Clone, Copy)]
+pub struct KeyUse {
+    /// The token of the key.
+    pub token: Token,
+    /// Whether the command changes nothing.
+    pub only_reads: bool,
+}

@@ -8,8 +8,8 @@ use std::iter::Sum;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Activity, ActivityQuery, ChangePage, ChangePlan, ChangeQuery, ChangeSet, KeyBounds, KeyQuery,
-    PlacementInfo, TypedKeyPage,
+    Activity, ActivityQuery, ChangePage, ChangePlan, ChangeQuery, ChangeSet, DeleteKeys,
+    DeletedKeys, KeyBounds, KeyQuery, PlacementInfo, TypedKeyPage,
 };
 use crate::ring::steps::SettingChange;
 use crate::ring::{BucketPattern, BucketPolicy};
@@ -55,6 +55,8 @@ pub enum ClusterRequest {
     /// Asks for the time by the slowest clock of the members. The response is a
     /// [`ClusterAnswer::EarliestClock`]. Since protocol 9.
     EarliestClock,
+    /// Deletes many keys. The response is a [`ClusterAnswer::Deleted`]. Since protocol 9.
+    Delete(DeleteKeys),
 }
 
 /// The answer to a [`ClusterRequest`] that the released [`Answer`](super::Answer) cannot hold.
@@ -76,6 +78,8 @@ pub enum ClusterAnswer {
     Activity(Box<Activity>),
     /// The answer to [`ClusterRequest::EarliestClock`], in milliseconds since 1970.
     EarliestClock(u64),
+    /// The answer to [`ClusterRequest::Delete`].
+    Deleted(DeletedKeys),
 }
 
 /// The key cache of one node, with its counts since the node started.

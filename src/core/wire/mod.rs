@@ -24,6 +24,7 @@ mod codec;
 mod commands;
 pub mod control;
 pub mod datagram;
+mod delete_keys;
 mod error;
 mod explanation;
 mod failure;
@@ -87,6 +88,7 @@ pub use commands::{
     COMMANDS_BYTES_MAX, Command, CommandError, CommandResult, Commands, Condition, Description,
     Expiry, Increment, Member, Results, ScoreConditions, TRANSACTION_MEMBERS_MAX,
 };
+pub use delete_keys::{DeleteKeys, DeletedKeys};
 pub use error::WireError;
 pub use explanation::*;
 pub use failure::{Denial, Failure, FailureCode, FailureReason, OtherFailure, RingRequest};

@@ -96,7 +96,7 @@ pub struct Keyed<'a> {
 pub enum SideEffect {
     /// Nothing, so the request may be retried or hedged at any node.
     None,
-    /// One key.
+    /// Keys.
     Write {
         /// The operation ID by which a retry is recognised; 0 if there is none.
         operation: u128,
@@ -262,6 +262,9 @@ impl Request {
             }
             Request::Cluster(ClusterRequest::EarliestClock) => {
                 Some(protocol(Feature::Handover.protocol(), "tell the time of the slowest clock"))
+            }
+            Request::Cluster(ClusterRequest::Delete(_)) => {
+                Some(protocol(Feature::Confirmations.protocol(), "delete many keys at once"))
             }
             Request::Cluster(ClusterRequest::Activity(_)) => {
                 Some(switch(Feature::Activity, "show what the clients of all nodes do"))
@@ -447,6 +450,16 @@ fn cluster_spec(request: &ClusterRequest) -> RequestSpec<'_> {
                 label: MetricLabel::Watch,
             };
         }
+        ClusterRequest::Delete(request) => {
+            return RequestSpec {
+                role: RequiredRole::Write,
+                scope: Scope::Bucket(&request.bucket),
+                effect: SideEffect::Write { operation: 0, repeatable: false, strict: false },
+                bytes: request.keys.iter().map(|key| key.len()).sum(),
+                epoch: EpochRule::Ring,
+                label: MetricLabel::Delete,
+            };
+        }
         ClusterRequest::Change(_) | ClusterRequest::Apply { .. } => {
             (RequiredRole::Admin, Scope::AllBuckets, SideEffect::Ring)
         }
@@ -619,6 +632,12 @@ impl Response {
                 ResponseSpec { is_short: watched.is_short, ..read(watched.changed.is_some()) }
             }
             Response::Policies(_) => read(false),
+            Response::ClusterAnswer(ClusterAnswer::Deleted(keys)) if !keys.unknown.is_empty() => {
+                write(RequestOutcome::Unknown)
+            }
+            Response::ClusterAnswer(ClusterAnswer::Deleted(keys)) if !keys.deleted.is_empty() => {
+                write(RequestOutcome::Ok)
+            }
             Response::ClusterAnswer(answer) => read(matches!(
                 answer,
                 ClusterAnswer::Keys(_) | ClusterAnswer::Changes(_) | ClusterAnswer::Activity(_)

@@ -166,6 +166,7 @@ pub(in crate::server) fn audit(
             | ClusterRequest::Placement
             | ClusterRequest::KeyCache
             | ClusterRequest::EarliestClock
+            | ClusterRequest::Delete(_)
             | ClusterRequest::HistoryBytes
             | ClusterRequest::Activity(_)
             | ClusterRequest::Keys(_)

@@ -354,6 +354,8 @@ impl ControlLoop {
             if let Some(origin_ms) = self.control.time_origin_ms() {
                 self.context.clock.set_origin(origin_ms);
             }
+            // A client that hears of a change may rely on it at once, so the shards get their view first.
+            effects.sort_by_key(|effect| matches!(effect, Effect::Answer(..)));
             for effect in effects {
                 self.apply_effect(effect, &mut events).await;
             }
@@ -515,6 +517,7 @@ impl ControlLoop {
             ClusterRequest::Keys(_)
             | ClusterRequest::SortedKeys { .. }
             | ClusterRequest::Activity(_)
+            | ClusterRequest::Delete(_)
             | ClusterRequest::Changes(_) => {
                 log::error!("a request for the shards has reached the control machine");
                 self.reply(origin, self.no_ring());

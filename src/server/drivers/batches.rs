@@ -1,10 +1,14 @@
 //! The batches of commands that a driver is filling, and those whose replies it waits for.
 //!
-//! Not here: filling and answering them (`redis_batches`).
+//! Not here: filling and answering them (`redis_batches`, `deletions`).
 
 use std::time::Duration;
 
-use crate::wire::{CommandBatch, CommandBatchBuilder};
+use crate::shard::event::Origin;
+use crate::wire::{CommandBatch, CommandBatchBuilder, DeletedKeys};
+
+/// The connection ID that marks the commands of a [`Deletion`]. No real connection has it.
+pub(super) const DELETION_CONNECTION: u64 = u64::MAX - 3;
 
 /// The batches of a driver.
 #[derive(Debug, Default)]
@@ -13,6 +17,8 @@ pub(super) struct Batches {
     pub(super) open: Vec<OpenBatch>,
     /// The batches whose commands are not all answered, by ID.
     pub(super) sent: foldhash::HashMap<u64, SentBatch>,
+    /// The requests for many deletes that are not answered yet, by ID.
+    pub(super) deletions: foldhash::HashMap<u64, Deletion>,
     pub(super) next_id: u64,
     /// A buffer for the encoding of a key.
     pub(super) key: Vec<u8>,
@@ -31,6 +37,14 @@ pub(super) struct SentBatch {
     pub(super) senders: Vec<Sender>,
     pub(super) unanswered: usize,
     pub(super) at: Duration,
+}
+
+/// A request for many deletes, each of which is a batched command.
+#[derive(Debug)]
+pub(super) struct Deletion {
+    pub(super) origin: Origin,
+    pub(super) unanswered: usize,
+    pub(super) answer: DeletedKeys,
 }
 
 /// The client of a batched command.

@@ -113,6 +113,7 @@ impl<D: Disk> Driver<D> {
             }
             Destination::Wait(frame) => self.dispatch_wait(origin, frame),
             Destination::Shards(question, parts) => self.gather(origin, question, parts),
+            Destination::Batches(request) => self.delete_keys(origin, request),
             Destination::Activity(query) => self.gather_activity(origin, query),
             Destination::Control(question) => {
                 if !self.context.control.ask(origin, question) {

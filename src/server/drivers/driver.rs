@@ -360,6 +360,14 @@ impl<D: Disk> Driver<D> {
         self.log.request_urgent_fsync(&self.shard);
     }
 
+    /// Installs a view that waits in the inbox. Call it after a read from a socket, because a client that
+    /// has heard of a change, such as a new policy, relies on it in its next request.
+    pub(super) fn install_waiting_view(&mut self) {
+        if let Some(view) = self.inbox.take_view() {
+            self.on_view(view);
+        }
+    }
+
     fn drain_inbox(&mut self) {
         self.inbox.rearm();
         // The inbox has the requests and replies of many clients. It must keep up with the sockets,

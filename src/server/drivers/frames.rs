@@ -47,6 +47,7 @@ impl<D: Disk> Driver<D> {
                 }
                 Ok(Filled::Large) => {
                     let whole = connection.take_large_frame();
+                    self.install_waiting_view();
                     self.handle_frame(at, Bytes::from(whole).into());
                 }
                 Ok(Filled::Kept { len, ended }) => {
@@ -69,6 +70,7 @@ impl<D: Disk> Driver<D> {
     /// Handles the complete frames in `bytes` until backpressure or the end of a client's turn
     /// stops it, and keeps the rest.
     fn handle_frames(&mut self, at: usize, mut bytes: &[u8], turn: &mut Turn) {
+        self.install_waiting_view();
         let mut unprepared = bytes.len();
         while !bytes.is_empty() {
             if self.sockets.overloaded {

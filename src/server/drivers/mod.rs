@@ -4,7 +4,8 @@
 //! - `sockets`, `connection`, `redis_client`, `in_flight` and `slab` hold the state of connections.
 //! - `frames` parses input, which then goes to `fast_path`, `clients`, `members` or
 //!   `load_shedding`.
-//! - `redis` runs Redis commands as requests, and `redis_batches` in `batches`.
+//! - `redis` runs Redis commands as requests, and `redis_batches` in `batches`, as `deletions`
+//!   does with the deletes of many keys.
 //! - `gather` answers questions to all shards.
 //! - `redis_discovery` tells Redis clients which nodes to use, and `redis_channels` carries their
 //!   messages to subscribers.
@@ -17,6 +18,7 @@ mod append_deferral;
 mod batches;
 pub(super) mod clients;
 pub(super) mod connection;
+mod deletions;
 pub(super) mod driver;
 pub(super) mod fast_path;
 pub(super) mod frames;

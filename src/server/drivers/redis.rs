@@ -137,6 +137,7 @@ impl<D: Disk> Driver<D> {
                 Ok(has_more) => more = has_more,
                 Err(error) => return self.close(at, &error.to_string()),
             }
+            self.install_waiting_view();
         }
         self.sockets.account_memory(at);
     }

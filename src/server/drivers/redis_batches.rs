@@ -6,7 +6,7 @@
 //! Invariant: a command is checked against its client's token before it enters a batch. Not here: which
 //! commands qualify (`resp`), and what a shard does with them (`shard`).
 
-use super::batches::{Batches, OpenBatch, Sender, SentBatch};
+use super::batches::{Batches, DELETION_CONNECTION, OpenBatch, Sender, SentBatch};
 use super::connection::{Connection, Role};
 use super::driver::Driver;
 use crate::resp::Batchable;
@@ -107,6 +107,10 @@ impl<D: Disk> Driver<D> {
         while let Some((index, reply)) = replies.next() {
             batch.unanswered -= 1;
             let Sender { connection, number, offset } = batch.senders[usize::from(index)];
+            if connection == DELETION_CONNECTION {
+                self.on_deleted(number, reply);
+                continue;
+            }
             // A client that has closed meanwhile gets no reply.
             let Some(at) = self.sockets.connections.index_of(connection) else { continue };
             let client = self.sockets.connections.get_mut(at).and_then(Connection::as_redis);

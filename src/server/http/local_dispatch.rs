@@ -57,6 +57,7 @@ fn send(
             context.drivers[0].complete(Completion::Activity(origin(0), Box::new(query)));
             true
         }
+        Destination::Batches(_) => unreachable!("no route deletes many keys with one request"),
         Destination::Control(question) => context.control.ask(origin(0), question),
     };
     if taken {

@@ -187,7 +187,7 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
         .try_fold(0, |most: u64, it| Some(most.max(it.as_ref()?.shard.expiry_backlog_ms)));
     page.gauge(
         "ringdove_expiry_backlog_seconds",
-        "How long ago the keys expired that this node is removing now.",
+        "How long ago the keys expired that this node is removing now, or how far the pruning of history is behind.",
         &known(backlog_ms.map(|ms| ms / 1000)),
     );
     // A machine that does not tell its memory sets no limit.
@@ -196,7 +196,11 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
     let counters: [(&str, &str, Option<u64>); 23] = [
         ("usual_frames", "Frames about keys that took the fast path.", sum(&|it| it.shard.fast)),
         ("unusual_frames", "Frames about keys that took the slow path.", sum(&|it| it.shard.slow)),
-        ("batched_commands", "Redis commands that ran in a batch.", sum(&|it| it.shard.batched)),
+        (
+            "batched_commands",
+            "Redis commands, and deletes of many keys at once, that ran in a batch.",
+            sum(&|it| it.shard.batched),
+        ),
         (
             "declined_commands",
             "Redis commands that left their batch, and were sent as requests.",

@@ -358,14 +358,18 @@ impl Inbox {
     pub(in crate::server) fn next(&mut self) -> Option<InboxItem> {
         let item = self.deferred.take().or_else(|| self.pop());
         // The view is read after the item, because both may have arrived since the last call.
-        let view = self.shared.view.lock().unwrap_or_else(PoisonError::into_inner).take();
-        match view {
+        match self.take_view() {
             Some(view) => {
                 self.deferred = item;
                 Some(InboxItem::View(view))
             }
             None => item,
         }
+    }
+
+    /// The newest view, unless it has been taken.
+    pub(in crate::server) fn take_view(&self) -> Option<View> {
+        self.shared.view.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     fn pop(&self) -> Option<InboxItem> {

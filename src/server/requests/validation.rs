@@ -7,8 +7,8 @@ use super::gathers::{PageForm, Parts};
 use crate::key::{Key, KeyError};
 use crate::ring::{Epoch, Token};
 use crate::wire::{
-    ActivityQuery, ClusterRequest, Frame, Get, Operation, Put, Question, Read, Request, Write,
-    legacy,
+    ActivityQuery, ClusterRequest, DeleteKeys, Frame, Get, Operation, Put, Question, Read, Request,
+    Write, legacy,
 };
 
 /// A valid request, classified by its destination.
@@ -20,6 +20,8 @@ pub(in crate::server) enum Destination {
     Wait(Frame<Request>),
     /// To all shards of this node. Their parts are merged into the answer.
     Shards(Request, Parts),
+    /// To the batches of the driver that has got it.
+    Batches(DeleteKeys),
     /// To the drivers of all nodes.
     Activity(ActivityQuery),
     /// To the control machine.
@@ -70,6 +72,9 @@ pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destinati
         Request::Cluster(ClusterRequest::Changes(_)) => return Ok(to_key(Token(0), request)),
         Request::Cluster(ClusterRequest::Activity(query)) => {
             return Ok(Destination::Activity(query));
+        }
+        Request::Cluster(ClusterRequest::Delete(request)) => {
+            return Ok(Destination::Batches(request));
         }
         Request::Cluster(request) => {
             return Ok(Destination::Control(ControlRequest::Cluster(request)));

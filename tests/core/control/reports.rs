@@ -67,7 +67,7 @@ fn every_member_reports_a_long_backlog_of_expired_keys_until_it_is_gone() {
     for (age, is_reported) in [(9.0, false), (42.0, true), (0.0, false)] {
         net.nodes[1].machine.as_mut().expect("running").set_expiry_backlog(seconds(age));
         net.run(2.0);
-        let expected = "n2 is still removing keys that expired 42 seconds ago. Reads do not show \
+        let expected = "n2 is still removing keys or versions that expired 42 seconds ago. Reads do not show \
                         them, but they take memory and disk space.";
         for place in 0..3 {
             let found = finding(&net, place, "expiry-backlog").map(|it| it.what);

@@ -119,15 +119,7 @@ fn a_conditional_write_has_its_own_ttl_or_that_of_its_bucket() {
     let mut create = |key: &str, header| {
         http.ask(&format!("PUT /v1/kv/b/{key}"), &[("if-none-match", "*"), header], b"v")
     };
-    // The shard may get the new policy a moment after the answer.
-    let mut attempts = 0;
-    eventually("the bucket's TTL applies", || {
-        attempts += 1;
-        match create(&format!("a{attempts}"), JSON).header("ringdove-ttl") {
-            Some("600000ms") => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    });
+    assert_eq!(create("a", JSON).header("ringdove-ttl"), Some("600000ms"));
     assert_eq!(create("b", ("ringdove-ttl", "1h")).header("ringdove-ttl"), Some("3600000ms"));
     let deadline = ("ringdove-expires-at", "2999-01-31T12:00:00.000Z");
     assert_eq!(create("c", deadline).header(deadline.0), Some(deadline.1));

@@ -6,6 +6,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::transactions::in_database;
 use super::{Redis, Reply};
+use crate::http::Http;
 use crate::memory::metric;
 use crate::{Cluster, eventually};
 
@@ -31,13 +32,15 @@ fn few_commands_of_an_ordinary_load_fall_back_to_requests() {
         "SADD m# a b",
         "ZADD z# 1 a",
         "ZRANGE z# 0 -1",
+        "DEL s#",
+        "UNLINK h#",
+        "DEL missing#",
     ];
     for shards in [&[1][..], &[1, 1, 1], &[4, 1, 2, 4, 1]] {
         let cluster = Cluster::start(shards);
         let mut redis = Redis::to(cluster.addrs[0]);
         for command in commands {
-            let for_keys =
-                Vec::from_iter((0..KEYS).map(|key| command.replace('#', &key.to_string())));
+            let for_keys = for_keys(command, KEYS as usize);
             // On a busy machine a replica may be late, and then commands fall back as they should.
             eventually(command, || {
                 let before = batched_and_declined(&cluster);
@@ -49,6 +52,67 @@ fn few_commands_of_an_ordinary_load_fall_back_to_requests() {
             });
         }
     }
+}
+
+fn for_keys(form: &str, count: usize) -> Vec<String> {
+    (0..count).map(|key| form.replace('#', &key.to_string())).collect()
+}
+
+fn set_policy(cluster: &Cluster, bucket: &str, policy: &str) {
+    let path = format!("PUT /v1/policies/{bucket}");
+    let headers = [("content-type", "application/json")];
+    assert_eq!(Http::to(cluster.addrs[0]).ask(&path, &headers, policy.as_bytes()).status, 200);
+}
+
+#[test]
+fn batched_writes_get_the_default_ttl_of_their_bucket() {
+    let cluster = Cluster::start(&[1, 2, 1]);
+    set_policy(&cluster, "db1", r#"{"ttl_ms":3600000}"#);
+    let mut redis = in_database(cluster.addrs[0], 1);
+    for (write, seconds) in
+        [("SET K v", 3600), ("SET K v EX 600", 600), ("HSET K f v", 3600), ("INCR K", 3600)]
+    {
+        let mut attempt = 0;
+        eventually(write, || {
+            attempt += 1;
+            let key = format!("{}:{attempt}:#", write.replace(' ', "-"));
+            let [before, _] = batched_and_declined(&cluster);
+            redis.pipeline(&for_keys(&write.replacen(" K", &format!(" {key}"), 1), 100));
+            let batched = batched_and_declined(&cluster)[0] - before;
+            for ttl in redis.pipeline(&for_keys(&format!("TTL {key}"), 100)) {
+                let is_right =
+                    matches!(ttl, Reply::Number(it) if it > seconds - 300 && it <= seconds);
+                assert!(is_right, "{write}: {ttl:?}");
+            }
+            (batched >= 80).then_some(()).ok_or(format!("{batched} were batched"))
+        });
+    }
+}
+
+#[test]
+fn flushdb_deletes_in_batches_unless_the_bucket_has_other_levels() {
+    const KEYS: usize = 2_500;
+    let cluster = Cluster::start(&[4, 1, 2, 1]);
+    set_policy(&cluster, "db2", r#"{"write_level":"all"}"#);
+    let mut kept = in_database(cluster.addrs[1], 3);
+    kept.pipeline(&for_keys("SET k# v", 50));
+    for (database, is_batched) in [(1, true), (2, false)] {
+        let mut redis = in_database(cluster.addrs[0], database);
+        eventually("the keys are deleted in the right way", || {
+            redis.pipeline(&for_keys("SET k# v", KEYS));
+            redis.pipeline(&["HSET hash f v", "INCR counter", "EXPIRE k0 1000"]);
+            let [before, _] = batched_and_declined(&cluster);
+            let replies = redis.pipeline(&["FLUSHDB"]);
+            if replies != [Reply::Simple("OK".into())] {
+                return Err(format!("{replies:?}"));
+            }
+            let batched = batched_and_declined(&cluster)[0] - before;
+            assert_eq!(redis.pipeline(&["DBSIZE", "EXISTS k0 k7 hash"]), [0, 0].map(Reply::Number));
+            let is_right = if is_batched { batched as usize > KEYS / 2 } else { batched == 0 };
+            is_right.then_some(()).ok_or(format!("{batched} were batched"))
+        });
+    }
+    assert_eq!(kept.pipeline(&["DBSIZE"]), [Reply::Number(50)]);
 }
 
 /// Commands on a few keys, so that they meet each other's locks, types and TTLs.
@@ -123,8 +187,7 @@ fn batched_commands_give_the_replies_of_requests() {
 #[test]
 fn a_node_that_has_missed_writes_gives_no_stale_reply() {
     let mut cluster = Cluster::start(&[1, 2, 1]);
-    let for_keys =
-        |form: &str| Vec::from_iter((0..300).map(|key| form.replace('#', &key.to_string())));
+    let for_keys = |form: &str| for_keys(form, 300);
     let write = |redis: &mut Redis, value: &str| {
         for form in [format!("SET s# {value}"), format!("HSET h# f {value}")] {
             eventually(&form, || {

@@ -10,7 +10,7 @@ use std::io::{self, BufWriter, Seek, Write};
 use crate::cli::args::{BoundArgs, Common, DeleteArgs, KeyEncoding};
 use crate::cli::bulk::{self, LineSource};
 use crate::cli::confirm::confirm;
-use crate::cli::connection::connect;
+use crate::cli::connection::{Client, connect};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::key_pages::{KeyPages, KeyRange, PAGE_KEYS, bounds_of, no_space, progress};
@@ -20,6 +20,10 @@ use crate::cli::words::count;
 use crate::key::Key;
 use crate::shell;
 use crate::wire::KeyBounds;
+
+/// A sorted list visits only the keys of its range, but costs far more for each than a scan in token
+/// order. So the scan is cheaper once the range has more than all keys divided by this.
+const SORTED_SHARE_DIVISOR: u64 = 32;
 
 /// Deletes all keys of a bucket that begin with `prefix`, within the bounds that the arguments name.
 pub(crate) async fn delete_prefix(
@@ -49,7 +53,7 @@ pub(crate) async fn delete_prefix(
         bounds,
     };
     let mut pages = KeyPages::new(&client, range.clone(), String::new())?;
-    let (keys, found) = collect(&mut pages, output).await?;
+    let (keys, found) = collect(&client, &mut pages, output).await?;
     if found > 0 && !args.yes {
         let parts = [
             ("with the prefix", &range.prefix),
@@ -75,10 +79,31 @@ pub(crate) async fn delete_prefix(
 }
 
 /// Writes all keys into a temporary file, and counts them.
-async fn collect(pages: &mut KeyPages, output: &Output) -> Result<(File, u64), CliError> {
-    let file = tempfile::tempfile().map_err(|error| no_space(&error))?;
-    let (mut file, mut found, bar) = (BufWriter::new(file), 0, progress(output));
+async fn collect(
+    client: &Client,
+    pages: &mut KeyPages,
+    output: &Output,
+) -> Result<(File, u64), CliError> {
+    let new_file = || tempfile::tempfile().map(BufWriter::new).map_err(|error| no_space(&error));
+    let mut file = new_file()?;
+    let mut found = 0;
+    let mut sorted_max = None;
+    let bar = progress(output);
     while let Some(keys) = pages.next(PAGE_KEYS).await? {
+        if pages.is_sorted() && pages.cursor().is_some() {
+            if sorted_max.is_none() {
+                // Without a status the list stays sorted, which only takes longer.
+                let total = client.status().await.map_or(u64::MAX, |status| status.keys);
+                sorted_max = Some(total / SORTED_SHARE_DIVISOR);
+            }
+            if sorted_max.is_some_and(|most| found + keys.len() as u64 > most) {
+                pages.restart_unsorted();
+                file = new_file()?;
+                found = 0;
+                bar.set_position(0);
+                continue;
+            }
+        }
         bar.inc(keys.len() as u64);
         for line in &keys {
             file.write_all(render::key_json(line).as_bytes()).map_err(|error| no_space(&error))?;

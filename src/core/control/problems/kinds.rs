@@ -145,7 +145,7 @@ pub(in crate::control) enum Problem {
     /// A member takes no new keys, because they fill this many bytes of memory; 0 if that is not
     /// known.
     KeysFull { name: String, limit: u64 },
-    /// A member is still removing keys that expired this many seconds ago.
+    /// A member is still removing keys or versions that expired this many seconds ago.
     ExpiryBacklog { name: String, seconds: u32 },
     /// This node's disk will be full in less than a day at the present rate.
     FillsUp { name: String, after: Duration },

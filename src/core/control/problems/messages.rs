@@ -453,9 +453,11 @@ fn keys_full(name: &str, limit: u64) -> Words {
 }
 
 fn expiry_backlog(name: &str, seconds: u32) -> Words {
-    Words::fact(format!("{name} is still removing keys that expired {seconds} seconds ago."))
-        .effect("Reads do not show them, but they take memory and disk space.")
-        .remedy("Wait, because it removes keys faster than clients add them.")
+    Words::fact(format!(
+        "{name} is still removing keys or versions that expired {seconds} seconds ago."
+    ))
+    .effect("Reads do not show them, but they take memory and disk space.")
+    .remedy("Wait, because it removes keys faster than clients add them.")
 }
 
 fn fills_up(name: &str, after: Duration) -> Words {

@@ -11,11 +11,11 @@ use crate::key::{DEFAULT_BUCKET, SERIAL_PREFIX, TAGGED_PREFIX};
 use crate::resp::parse::Arguments;
 use crate::resp::publishing::reads_all_buckets;
 use crate::resp::reply::Reply;
-use crate::resp::step::{Settings, Step, StepResult, and_then, number, syntax, written};
+use crate::resp::step::{Settings, Step, StepResult, and_then, number, refusal, syntax, written};
 use crate::ring::Feature;
 use crate::wire::{
-    Basis, ClusterAnswer, KeyBounds, KeyPage, KeyQuery, KeyTypes, Question, Request, Response,
-    TypedKey, TypedKeyPage,
+    Basis, ClusterAnswer, ClusterRequest, Consistency, DeleteKeys, KeyBounds, KeyPage, KeyQuery,
+    KeyTypes, Level, Question, Request, Response, TypedKey, TypedKeyPage,
 };
 
 /// The number of databases. `CONFIG GET databases` tells it.
@@ -146,7 +146,9 @@ fn flush_from(settings: &Settings, after: String, has_deleted: bool) -> StepResu
             let has_deleted = has_deleted || !keys.is_empty();
             let (plain, others) =
                 keys.into_iter().partition(|it| has_types && it.types == KeyTypes::PLAIN);
-            let deleted = delete_listed(settings, plain, others);
+            let names =
+                |lines: Vec<TypedKey>| lines.into_iter().map(|it| it.info.key.into()).collect();
+            let deleted = delete_together(settings, names(plain), names(others));
             and_then(deleted, settings, move |reply, settings| match reply {
                 Reply::Error(_) => Err(reply),
                 _ if next.is_empty() => Ok(Step::Done(Reply::OK)),
@@ -156,18 +158,39 @@ fn flush_from(settings: &Settings, after: String, has_deleted: bool) -> StepResu
     ))
 }
 
-/// Deletes listed keys. Nothing has to be counted, so a plain key is overwritten without a read.
-fn delete_listed(
-    settings: &mut Settings,
-    plain: Vec<TypedKey>,
-    others: Vec<TypedKey>,
-) -> StepResult {
-    let others = Vec::from_iter(others.into_iter().map(|line| Bytes::from(line.info.key)));
+/// Deletes listed keys, the plain ones with one request as far as the node can.
+fn delete_together(settings: &mut Settings, plain: Vec<Bytes>, others: Vec<Bytes>) -> StepResult {
+    let is_quorum = settings.write.level.is_none_or(|level| level == Level::Quorum);
+    let has_options = Consistency { level: None, ..settings.write } != Consistency::default();
+    if plain.is_empty() || !is_quorum || has_options || !settings.has(Feature::Confirmations) {
+        return delete_each(settings, plain, others);
+    }
+    let request = DeleteKeys { bucket: settings.bucket.clone(), keys: plain.clone() };
+    Ok(Step::Ask(
+        Request::Cluster(ClusterRequest::Delete(request)),
+        Box::new(move |answer, settings| match answer {
+            Response::ClusterAnswer(ClusterAnswer::Deleted(keys)) if keys.unknown.is_empty() => {
+                delete_each(settings, keys.split(plain).1, others)
+            }
+            // Such a delete may still arrive, so a repeated one could not make the outcome certain.
+            Response::ClusterAnswer(ClusterAnswer::Deleted(keys)) => Err(Reply::Error(format!(
+                "UNKNOWN only some keys were deleted: {} deletes were not confirmed in time; repeat \
+                 the command",
+                keys.unknown.len()
+            ))),
+            other => Err(refusal(other)),
+        }),
+    ))
+}
+
+/// Deletes listed keys with a request for each. Nothing has to be counted, so a plain key is
+/// overwritten without a read.
+fn delete_each(settings: &mut Settings, plain: Vec<Bytes>, others: Vec<Bytes>) -> StepResult {
     if plain.is_empty() {
         return delete_keys(settings, &others);
     }
-    let delete = |line: TypedKey| {
-        let key = settings.key(&line.info.key)?;
+    let delete = |name: Bytes| {
+        let key = settings.key(&name)?;
         Ok(Request::Put(settings.put(key, None, Basis::Overwrite)))
     };
     Ok(Step::AskAll(

@@ -147,13 +147,15 @@ impl Command {
     /// What the command does with its only key, if it can be batched with this many strings.
     #[inline]
     pub fn batched_access(&self, count: usize) -> Option<KeyAccess> {
-        let has_one_key = self.keys == ONE || count == 2 && self.name == "EXISTS";
+        let has_one_key =
+            self.keys == ONE || count == 2 && (self.name == "EXISTS" || self.kind == Kind::Deletes);
         let has_plan = self.plan.is_some() && self.serial_only == SerialOnly::Nothing;
         if !has_one_key || !has_plan || !self.takes(count) {
             return None;
         }
         match self.kind {
             Kind::Reads => Some(KeyAccess::Read),
+            Kind::Deletes => Some(KeyAccess::Update),
             // With two more strings `SET` nearly always has a TTL, and otherwise a condition.
             Kind::Writes if self.name == "SET" => {
                 matches!(count, 3 | 5).then_some(KeyAccess::Overwrite)

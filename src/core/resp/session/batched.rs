@@ -14,7 +14,7 @@ use crate::resp::parse::Parser;
 use crate::resp::plan::results;
 use crate::resp::reply::Reply;
 use crate::resp::step::written;
-use crate::ring::{BucketPolicy, Feature};
+use crate::ring::Feature;
 use crate::wire::{
     BatchedCommand, BatchedReply, Consistency, KeyAccess, Level, Outcome, PutReply, Response,
 };
@@ -55,7 +55,7 @@ impl Session {
             && is_quorum(settings.read)
             && is_quorum(settings.write.level)
             && without_options == Consistency::default()
-            && settings.policy() == BucketPolicy::default()
+            && settings.policy().sets_only_ttl()
     }
 
     /// Accepts a command for a batch, and returns its number. [`Session::may_batch`] must hold, and
@@ -86,7 +86,7 @@ impl Session {
     /// Appends what a batch carries of a command of this connection.
     #[inline]
     pub fn put_batched(&self, command: &Batchable<'_>, out: &mut Vec<u8>) {
-        Body::put(&self.settings, command.bytes, out);
+        Body::put(&self.settings, command, out);
     }
 
     /// Handles what has become of a batched command. Replies that can be sent are appended to `out`,

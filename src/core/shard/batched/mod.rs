@@ -30,8 +30,8 @@ use super::in_flight::continuations::WriteEnd;
 use super::in_flight::verdict::Verdict;
 use super::in_flight::waiting::Waiting;
 use super::replies::{Head, ReplyTo};
-use crate::ring::{Feature, MemberNumber, Token};
-use crate::storage::Disk;
+use crate::ring::{Feature, MemberNumber};
+use crate::storage::{Disk, KeyUse};
 use crate::wire::{
     BatchedCommand, BatchedMessage, BatchedReply, CommandBatch, CommandRunner, KeyAccess,
     REPLY_BYTES_MAX, ReplyBatchBuilder,
@@ -75,7 +75,7 @@ struct LocalCommands {
 /// A command of a batch.
 #[derive(Debug, Clone, Copy)]
 struct Listed {
-    token: Token,
+    key: KeyUse,
     offset: u32,
     index: u16,
 }
@@ -91,7 +91,8 @@ struct Writing {
 
 impl Listed {
     fn of(command: &BatchedCommand<'_>, index: u16) -> Self {
-        Listed { token: command.token, offset: command.offset, index }
+        let key = KeyUse { token: command.token, only_reads: !command.access.writes() };
+        Listed { key, offset: command.offset, index }
     }
 }
 
@@ -167,7 +168,7 @@ impl<D: Disk> Shard<D> {
         if !to_confirm.is_empty() {
             self.batches.in_flight += to_confirm.len();
             let reason = Reason::Commands { in_flight: self.batches.in_flight };
-            let slots = to_confirm.iter().map(|it| it.token.slot());
+            let slots = to_confirm.iter().map(|it| it.key.token.slot());
             let id = self.confirmations.begin(&mut self.core, reason, slots);
             let waiting = LocalCommands { source, batch: batch.clone(), commands: to_confirm };
             self.batches.confirming.insert(id, waiting);
@@ -240,9 +241,9 @@ impl<D: Disk> Shard<D> {
     /// Prefetches what these commands will look up, so that the cache misses overlap.
     fn prefetch_for(&self, commands: &[Listed]) {
         if commands.len() > 1 {
-            let mut tokens = [Token(0); PREFETCH_COMMANDS];
-            tokens.iter_mut().zip(commands).for_each(|(token, command)| *token = command.token);
-            self.core.store.prefetch(&tokens[..commands.len()]);
+            let mut uses = [commands[0].key; PREFETCH_COMMANDS];
+            uses.iter_mut().zip(commands).for_each(|(it, command)| *it = command.key);
+            self.core.store.prefetch_for_commands::<PREFETCH_COMMANDS>(&uses[..commands.len()]);
         }
     }
 

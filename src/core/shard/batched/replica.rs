@@ -12,7 +12,7 @@ use crate::shard::execution::{Draft, Execution, Progress};
 use crate::shard::forward::{can_coordinate, timeout_of_replica};
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::verdict::Verdict;
-use crate::shard::put::FastBatch;
+use crate::shard::put::{FastBatch, FastDelete};
 use crate::shard::replies::ReplyTo;
 use crate::storage::{Disk, FoundKey};
 use crate::wire::{
@@ -117,26 +117,52 @@ impl<'a, D: Disk> Replica<'a, D> {
         if self.is_forwarded { timeout_of_replica(config.timeout_default) } else { 0 }
     }
 
+    /// Whether the command may change the key with these [`Key::as_bytes`] now.
+    fn may_update(&self, key: &[u8]) -> bool {
+        let token = self.command.token;
+        let core = &self.shard.core;
+        self.command.access == KeyAccess::Update
+            && can_coordinate(core, token.slot(), Scope::Cluster)
+            && !self.shard.commands.has_queue(token)
+            && core.retention(key).is_none()
+    }
+
+    /// Deletes a key without subkeys. Returns whether it has had a value.
+    fn delete_plain(&mut self, key: &[u8], verdict: &Verdict, strict: bool) -> Option<bool> {
+        let Plain::Value(found) = self.find_plain(key, verdict)? else { return Some(false) };
+        // An expired value must not be counted, and only its bytes are sure to tell.
+        let value = self.copy_value(&found, verdict.began_ms).filter(|_| self.may_update(key))?;
+        let token = self.command.token;
+        let delete = FastDelete { token, key, value, strict, timeout_ms: self.timeout_ms() };
+        let Shard { core, puts, .. } = &mut *self.shard;
+        puts.delete_fast(core, self.reply_to, delete).then(|| {
+            self.written = Written::All;
+            true
+        })
+    }
+
     /// Checks that commands may write, and that they will not pause halfway. Returns the terms of
     /// their batch.
     fn prepare_write(&mut self, key: &Key, commands: &Commands, strict: bool) -> Option<FastBatch> {
         let token = self.command.token;
         let timeout_ms = self.timeout_ms();
-        let Shard { core, commands: groups, .. } = &mut *self.shard;
+        let may_update = self.may_update(key.as_bytes());
+        let core = &mut self.shard.core;
         let is_simple = |it: &Command| {
             matches!(it, Command::Put { .. } | Command::Increment { .. } | Command::Remove { .. })
                 || !it.writes()
         };
-        let members = commands.commands.iter().map(Command::weight).sum::<usize>();
+        let is_delete = matches!(commands.commands[..], [Command::Delete]);
+        let members = match is_delete {
+            true => core.store.collection(token, key).map_or(0, |it| it.entries() as usize) + 1,
+            false => commands.commands.iter().map(Command::weight).sum::<usize>(),
+        };
         let record_bytes = RECORD_BYTES + key.as_bytes().len() as u64;
         let bytes = commands.size() as u64 + members as u64 * record_bytes;
         let slot = token.slot();
-        let fits = self.command.access == KeyAccess::Update
-            && commands.commands.iter().all(is_simple)
+        let fits = may_update
+            && (is_delete || commands.commands.iter().all(is_simple))
             && members <= core.config.members_per_step / 2
-            && can_coordinate(core, slot, Scope::Cluster)
-            && !groups.has_queue(token)
-            && core.retention(key.as_bytes()).is_none()
             && core.check_disk(bytes, true).is_ok()
             && core.check_member_memory().is_ok()
             && !core.lacks_own_dots(slot);
@@ -189,6 +215,12 @@ impl<D: Disk> ConfirmedReplica for Replica<'_, D> {
         let writes = commands.writes();
         if !writes && !store.is_typed(token, bytes) {
             self.find_plain(bytes, verdict)?;
+        } else if matches!(commands.commands[..], [Command::Delete])
+            && !store.is_typed(token, bytes)
+        {
+            let has_deleted = self.delete_plain(bytes, verdict, is_strict)?;
+            results.push(CommandResult::Count(has_deleted.into()));
+            return Some(has_deleted);
         }
         let terms = if writes { Some(self.prepare_write(key, commands, is_strict)?) } else { None };
 

@@ -4,6 +4,9 @@
 //! it then runs a [`HistoryCommand::Sweep`]. The pass also does this shard's part in the
 //! [`Preparation`] of a new history, and reports it.
 //!
+//! The pass is paced, but each version that is written lets it do more (`expiry::credit`). So pruning
+//! keeps up with any load.
+//!
 //! Invariant: the backfill is reported only after a whole pass in which every value had a version.
 //! Not here: what a sweep changes (`execution::history`).
 
@@ -23,7 +26,7 @@ use crate::ring::{
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::event::Effect;
-use crate::shard::expiry::has_turn;
+use crate::shard::expiry::{Credit, has_confirmations, has_turn};
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
 use crate::shard::replies::ReplyTo;
 use crate::storage::{Disk, Position, ValuePointer};
@@ -34,6 +37,12 @@ use crate::wire::{Command, HistoryCommand, Level, Options};
 const ENTRIES_PER_STEP: usize = 512;
 /// The most keys that are being swept at a time.
 const SWEEPS_IN_FLIGHT_MAX: usize = 128;
+/// The same with the sweeps that writes have earned.
+const EARNED_IN_FLIGHT_MAX: usize = 2_048;
+/// The most entries that one step looks at if writes have earned that.
+const EARNED_ENTRIES_MAX: usize = 4_096;
+/// How many entries cost as much credit as one sweep.
+const ENTRIES_PER_CREDIT: usize = 256;
 /// The pause between two steps, and the shorter one while a policy is being applied.
 const STEP_PAUSE: Duration = Duration::from_millis(10);
 const URGENT_STEP_PAUSE: Duration = Duration::from_millis(2);
@@ -49,8 +58,8 @@ const PASS_PAUSE_MAX: Duration = Duration::from_secs(6 * 3600);
 enum Need {
     /// A version or a marker is missing.
     Repair,
-    /// Versions may have outlived their period.
-    Pruning,
+    /// Versions may have outlived their period, by this many milliseconds.
+    Pruning(u64),
 }
 
 /// The state of the pass.
@@ -74,6 +83,9 @@ pub(super) struct HistoryPass {
     in_flight: BTreeMap<Token, (Key, bool)>,
     /// The keys whose first sweep has changed something. Their markers can go only in a second one.
     repeated: Vec<(Token, Key)>,
+    credit: Credit,
+    /// How far pruning has fallen behind, by the last versions that this pass has found, in milliseconds.
+    backlog_ms: u64,
 }
 
 impl HistoryPass {
@@ -81,12 +93,29 @@ impl HistoryPass {
         self.retentions == policies.retentions() && self.preparation == policies.preparation()
     }
 
+    /// How many sweeps beyond the paced ones writes have earned.
+    fn earned<D: Disk>(&self, core: &Core<D>) -> usize {
+        if has_confirmations(core) { self.credit.available(core.versions_added) } else { 0 }
+    }
+
+    /// Whether another sweep may begin.
+    fn has_room<D: Disk>(&self, core: &Core<D>) -> bool {
+        let most = if self.earned(core) > 0 { EARNED_IN_FLIGHT_MAX } else { SWEEPS_IN_FLIGHT_MAX };
+        self.in_flight.len() < most
+    }
+
+    /// How far pruning has fallen behind, in milliseconds.
+    pub(super) fn backlog_ms<D: Disk>(&self, core: &Core<D>) -> u64 {
+        // After the last version there is no further step that would end the pass.
+        let is_passing = self.cursor.is_some() && core.store.version_bytes() > 0;
+        if is_passing || !self.in_flight.is_empty() { self.backlog_ms } else { 0 }
+    }
+
     /// When the next step is due, if there is any work.
     pub(super) fn next_deadline<D: Disk>(&self, core: &Core<D>) -> Option<Duration> {
         let policies = &core.view.as_ref()?.ring.policies;
         // The end of a sweep makes room for the next.
-        let has_room =
-            self.in_flight.len() < SWEEPS_IN_FLIGHT_MAX && core.store.poisoned().is_none();
+        let has_room = self.has_room(core) && core.store.poisoned().is_none();
         if !has_room || !policies.has_history() && core.store.version_bytes() == 0 {
             return None;
         }
@@ -123,9 +152,13 @@ impl<D: Disk> Coordinator<'_, D> {
     /// Takes the next step of the pass, if one is due.
     pub(in crate::shard) fn sweep_history(&mut self) {
         let now = self.core.now.elapsed;
-        if self.state.history.next_deadline(self.core).is_none_or(|due| due > now) {
-            return;
+        if self.state.history.next_deadline(self.core).is_some_and(|due| due <= now) {
+            self.step_history_pass(now);
+            self.confirm_sweeps();
         }
+    }
+
+    fn step_history_pass(&mut self, now: Duration) {
         for (token, key) in std::mem::take(&mut self.state.history.repeated) {
             self.begin_history_sweep((token, key), false);
         }
@@ -153,6 +186,7 @@ impl<D: Disk> Coordinator<'_, D> {
         let cursor = pass.cursor.take().unwrap_or_else(|| {
             pass.needs_repair = false;
             pass.has_left_work = false;
+            pass.backlog_ms = 0;
             (Slot::FIRST, None)
         });
         let cursor = self.scan_histories(cursor);
@@ -168,6 +202,7 @@ impl<D: Disk> Coordinator<'_, D> {
         pass.next_step = now
             + match cursor {
                 Some(_) if pass.is_first || pass.open_step().is_some() => URGENT_STEP_PAUSE,
+                Some(_) if pass.earned(self.core) > 0 => URGENT_STEP_PAUSE,
                 Some(_) => STEP_PAUSE,
                 None => pass.pause_between_passes(),
             };
@@ -189,8 +224,16 @@ impl<D: Disk> Coordinator<'_, D> {
     ) -> Option<(Slot, Option<Position>)> {
         let is_backfill =
             self.state.history.open_step().is_some_and(|it| it.step == PreparationStep::Backfill);
-        let mut left = ENTRIES_PER_STEP.min(8 * self.core.config.members_per_step);
-        while left > 0 && self.state.history.in_flight.len() < SWEEPS_IN_FLIGHT_MAX {
+        let earned = self.state.history.earned(self.core).min(EARNED_ENTRIES_MAX);
+        let mut left = ENTRIES_PER_STEP.min(8 * self.core.config.members_per_step).max(earned);
+        // Looking at entries uses credit too, or a single write would hurry the pass for ever.
+        self.state
+            .history
+            .credit
+            .spend(self.core.versions_added, earned.div_ceil(ENTRIES_PER_CREDIT));
+        // A version waits for the pause between two passes, and then for the pass to reach it.
+        let tolerated_ms = 2 * self.state.history.pause_between_passes().as_millis() as u64;
+        while left > 0 && self.state.history.has_room(self.core) {
             let occupied = self.core.store.occupied_from(slot).next()?;
             if occupied != slot {
                 slot = occupied;
@@ -221,6 +264,14 @@ impl<D: Disk> Coordinator<'_, D> {
                 self.state.history.needs_repair |= need == Need::Repair;
                 self.state.history.has_left_work = true;
                 if is_mine && (may_prune || need == Need::Repair) {
+                    let pass = &mut self.state.history;
+                    // What a shorter period has just made due is no backlog of the writes.
+                    if let Need::Pruning(late_ms) = need
+                        && !pass.is_first
+                    {
+                        pass.backlog_ms = late_ms.saturating_sub(tolerated_ms);
+                    }
+                    pass.credit.spend(self.core.versions_added, 1);
                     self.begin_history_sweep((token, key), true);
                     // The sweep deals with the whole key.
                     after = Some((token, Key::unchecked(Bytes::from_static(&[u8::MAX]))));
@@ -260,7 +311,7 @@ impl<D: Disk> Coordinator<'_, D> {
         if entry.values().is_empty() {
             return None;
         }
-        let Some(retention) = retention else { return Some(Need::Pruning) };
+        let Some(retention) = retention else { return Some(Need::Pruning(0)) };
         let horizon = self
             .core
             .now
@@ -278,14 +329,15 @@ impl<D: Disk> Coordinator<'_, D> {
             return has_gone.then_some(Need::Repair);
         }
         // The newest value from before the horizon is the one that a read there shows.
-        let is_needed = is_value && newer.is_some_and(|it| it.stamp > horizon);
+        let is_needed = is_value && newer.as_ref().is_some_and(|it| it.stamp > horizon);
         // A marker stays while writes that its delete has seen are missing, perhaps for long.
         let awaits_writes = || {
             let entry = self.core.local_entry(token.slot(), &name.subject.stored_key(&key));
             name.is_marker && !entry.residual().is_empty() && holds(Rule::MarkerWaits)
         };
+        let replaced_at = newer.filter(|_| is_value).map_or(name.stamp, |it| it.stamp);
         (name.stamp <= horizon && !is_needed && !is_live() && !awaits_writes())
-            .then_some(Need::Pruning)
+            .then_some(Need::Pruning(horizon.saturating_sub(replaced_at)))
     }
 
     fn begin_history_sweep(&mut self, (token, key): Position, is_first: bool) {
@@ -300,6 +352,6 @@ impl<D: Disk> Coordinator<'_, D> {
         let mut request =
             TypedRequest::reading(to, key, commands, (level, Options::NONE), deadline);
         request.terms.write = Some((Level::Quorum, true));
-        self.begin_typed(request, None);
+        self.gather_sweep(request);
     }
 }

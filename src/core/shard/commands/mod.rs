@@ -29,6 +29,7 @@ mod paxos;
 mod plain_in_serial;
 mod replica;
 mod run;
+mod shared_survey;
 mod survey;
 mod sweep;
 mod turn;
@@ -37,6 +38,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::anti_entropy::AntiEntropy;
+use super::confirm::Confirmations;
 use super::core::Core;
 use super::forward::Forwards;
 use super::get::Gets;
@@ -65,6 +67,7 @@ pub(super) struct State {
     stable: BTreeMap<Slot, (Epoch, DotSet)>,
     sweeper: Sweeper,
     history: history_pass::HistoryPass,
+    shared_surveys: shared_survey::SharedSurveys,
     /// The groups of serial requests in each slot. Only the first one runs.
     queues: BTreeMap<Slot, VecDeque<u64>>,
     /// For each locked slot, the group that holds the requests which wait for it.
@@ -84,6 +87,7 @@ pub(super) struct Coordinator<'a, D: Disk> {
     pub(super) hints: &'a mut Hints,
     pub(super) forwards: &'a mut Forwards,
     pub(super) anti_entropy: &'a mut AntiEntropy,
+    pub(super) confirmations: &'a mut Confirmations,
 }
 
 impl State {
@@ -97,9 +101,9 @@ impl State {
         sweeps.into_iter().flatten().min()
     }
 
-    /// How long ago the keys expired that are being swept, in milliseconds.
+    /// For how long the keys and versions that are being swept have been due, in milliseconds.
     pub(super) fn expiry_backlog_ms<D: Disk>(&self, core: &Core<D>) -> u64 {
-        self.sweeper.backlog_ms(core)
+        self.sweeper.backlog_ms(core).max(self.history.backlog_ms(core))
     }
 
     /// A clock of a slot that all replicas of the set with this epoch have, if one is known.

@@ -1,7 +1,7 @@
 //! The background work that leaves nothing behind of counters and collections.
 //!
-//! - Keys that have expired are deleted by a read, as plain values are (`shard::expiry`). It asks
-//!   all replicas if it can, because only then may the TTL record go too (`execution::expiry`).
+//! - Keys that have expired are deleted after a survey (`shared_survey`). It asks all replicas if it
+//!   can, because only then may the TTL record go too (`execution::expiry`).
 //! - Void runs are deleted by their actor, or by any replica once that actor is folded.
 //! - A node that has dropped a slot with runs of its own retires its actor ID, because it can no
 //!   longer delete them.
@@ -172,6 +172,7 @@ impl<D: Disk> Coordinator<'_, D> {
             self.state.sweeper.next_pass_step =
                 now + if cursor.is_some() { STEP_PAUSE } else { PASS_PAUSE };
             self.state.sweeper.cursor = cursor;
+            self.confirm_sweeps();
         }
     }
 
@@ -262,7 +263,10 @@ impl<D: Disk> Coordinator<'_, D> {
             if self.core.retention(request.key.as_bytes()).is_some() {
                 writer.clone_into(&mut request.commands.writer);
             }
-            self.begin_typed(request, survey);
+            match survey {
+                Some(_) => self.begin_typed(request, survey),
+                None => self.gather_sweep(request),
+            }
         }
         self.state.sweeper.has_room(self.core)
     }

@@ -99,6 +99,8 @@ pub(super) struct Core<D: Disk> {
     pub(super) marked: BTreeMap<Slot, Duration>,
     /// The slots that may have an intent or a commit record.
     pub(super) in_transactions: BTreeSet<Slot>,
+    /// How many versions have been stored since the start.
+    pub(super) versions_added: u64,
     /// The latest writes to serial buckets.
     pub(super) recent_writes: recent_writes::RecentWrites,
     /// The last dot of this shard's decisions in each slot, since the process started.
@@ -177,6 +179,7 @@ impl<D: Disk> Core<D> {
             abandoned_runs: BTreeSet::new(),
             marked: marked_slots(&store),
             in_transactions: slots_in_transactions(&store),
+            versions_added: 0,
             recent_writes: recent_writes::RecentWrites::default(),
             decided: BTreeMap::new(),
             patched: BTreeSet::new(),

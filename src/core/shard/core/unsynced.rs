@@ -8,7 +8,7 @@ use crate::ring::{MemberNumber, Token};
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::in_flight::reply_to::{Head, ReplyTo};
 use crate::storage::Batch;
-use crate::wire::{PeerMessage, Response};
+use crate::wire::{Clocks, PeerMessage, Response};
 
 /// The continuations that wait for an fsync.
 #[derive(Debug, Default)]
@@ -78,4 +78,6 @@ pub(in crate::shard) enum DeferredAnswer {
     Copy(MemberNumber, Head, PeerMessage),
     /// This replica's answer to a member's write, which may count for the level of that write.
     Vote(MemberNumber, Head, PeerMessage),
+    /// This replica's answer to a member that confirms slots.
+    Confirmed(MemberNumber, Head, Clocks),
 }

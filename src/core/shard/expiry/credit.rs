@@ -2,7 +2,7 @@
 //!
 //! Removal is paced, so that a mass expiry hardly delays clients. But under a steady load that pace
 //! may be lower than the rate at which keys expire, and the backlog would grow for ever. So each
-//! deadline that a write adds earns one removal beyond the pace. Those removals take their share of the
+//! deadline or version that a write adds earns one removal beyond the pace. Those removals take their share of the
 //! shard's time, which slows the writers down if it must.
 
 /// The most credit that is kept, and so the most removals that begin at once.

@@ -2,7 +2,7 @@
 //!
 //! 1. When the deadlines of values have passed, their first live replica confirms their slots, all at
 //!    once (`confirm`). The next replica does so after a while, if a value is still there.
-//! 2. A value that is alone under its key, and still has no renewal, is then deleted at quorum.
+//! 2. A value that is alone under its key, and that no renewal keeps, is then deleted at quorum.
 //! 3. Any other key is read at quorum. That read, like a client's, hides the expired values, and has
 //!    them deleted before it ends (`get::expired`).
 //!
@@ -34,7 +34,8 @@ use super::in_flight::continuations::Ready;
 use super::in_flight::loads::Values;
 use super::in_flight::typed::{ReplyForm, TypedRequest};
 use super::in_flight::verdict::Verdict;
-use super::put::Puts;
+use super::local_replica::{is_number, may_be_number};
+use super::put::{FastDelete, Puts};
 use super::replies::ReplyTo;
 use crate::causality::{Dot, DotSet};
 use crate::key::Key;
@@ -117,6 +118,20 @@ pub(super) fn has_turn<D: Disk>(core: &Core<D>, at: u64, token: Token) -> bool {
 /// this one. So a key there is removed only once it has expired by every clock.
 pub(super) fn removal_time<D: Disk>(core: &Core<D>, key: &Key) -> u64 {
     core.now.wall_ms.saturating_sub(if key.is_serial() { CLOCK_SKEW_MAX_MS } else { 0 })
+}
+
+/// Whether the only value of a key can go without a trace. An ended renewal must stay as a TTL record
+/// if it may yet apply to increments or to a value that has kept the TTL (`execution::expiry`).
+fn leaves_no_ttl_record<D: Disk>(core: &mut Core<D>, token: Token, key: &Key) -> bool {
+    let slot = token.slot();
+    let Some(found) = core.store.find(slot, token, key.as_bytes()) else { return false };
+    let Some((_, pointer)) = found.value.filter(|_| found.renewed) else { return true };
+    let renewals = core.store.renewals(slot, &found).all();
+    if renewals.iter().any(|(_, renewal)| core.may_be_missed(slot, renewal)) {
+        return false;
+    }
+    !may_be_number(pointer)
+        || core.store.read_at_once(pointer).is_some_and(|it| it.is_ok_and(|it| !is_number(&it)))
 }
 
 /// Has a turn delete what has expired of a key in a serial bucket.
@@ -246,15 +261,18 @@ impl Removals {
         for expiry @ (at, token, dot) in self.confirming.remove(&id).unwrap_or_default() {
             let Some(key) = core.store.key_of(token, dot) else { continue };
             // A renewal that was acknowledged before the deadline is then in the local copy, where it
-            // keeps the value off the fast path.
+            // has changed the deadline.
             let is_plain = verdict.confirms(token.slot(), core.store.clock(token.slot()))
                 && at <= verdict.began_ms
                 && !key.is_serial()
                 && core.retention(key.as_bytes()).is_none()
-                && core.store.expires(token, &key, dot) == Some(at);
+                && core.store.expires(token, &key, dot) == Some(at)
+                && leaves_no_ttl_record(core, token, &key);
             let id = core.ids.draw();
-            if is_plain && puts.delete_fast(core, ReplyTo::Shard(id), (token, key.as_bytes()), dot)
-            {
+            // A hint does not count: a later quorum read must meet a replica with the delete.
+            let delete =
+                FastDelete { token, key: key.as_bytes(), value: dot, strict: true, timeout_ms: 0 };
+            if is_plain && puts.delete_fast(core, ReplyTo::Shard(id), delete) {
                 self.in_flight.insert(id, None);
                 self.removal_count += 1;
                 core.metrics.expired_keys += 1;

@@ -14,7 +14,7 @@ use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::in_flight::continuations::{AfterFsync, Ready};
 use crate::storage::{Batch, Disk};
-use crate::wire::{Decline, FailureReason, PeerMessage};
+use crate::wire::{BatchedMessage, Decline, FailureReason, PeerMessage};
 
 impl<D: Disk> Core<D> {
     /// Records that the open batch holds new data. Must be called whenever something is staged.
@@ -65,7 +65,9 @@ impl<D: Disk> Core<D> {
             DeferredAnswer::Response(reply_to, token, _) => {
                 self.refuse(reply_to, token, FailureReason::NotDurable);
             }
-            DeferredAnswer::Copy(member, head, _) | DeferredAnswer::Vote(member, head, _)
+            DeferredAnswer::Copy(member, head, _)
+            | DeferredAnswer::Vote(member, head, _)
+            | DeferredAnswer::Confirmed(member, head, _)
                 if !durable =>
             {
                 self.send(member, head, PeerMessage::Declined(Decline::ReadOnly));
@@ -76,6 +78,9 @@ impl<D: Disk> Core<D> {
             }
             DeferredAnswer::Copy(member, head, message)
             | DeferredAnswer::Vote(member, head, message) => self.send(member, head, message),
+            DeferredAnswer::Confirmed(member, head, clocks) => {
+                self.send(member, head, BatchedMessage::Confirmed(clocks));
+            }
         }
     }
 

@@ -109,8 +109,9 @@ impl<D: Disk> Core<D> {
     /// Follows the stamp of a value that is stored here. That of a version is in its name, because a
     /// deadline may have held back the other.
     #[inline]
-    pub(super) fn observe_value(&self, key: &Key, stamp: u64) {
+    pub(super) fn observe_value(&mut self, key: &Key, stamp: u64) {
         let name = key.is_history().then(|| VersionName::of(key)).flatten();
+        self.versions_added += u64::from(name.is_some());
         self.observe(name.map_or(stamp, |it| it.stamp));
     }
 

@@ -73,7 +73,7 @@ use routes::Routes;
 use send::{Fanout, replicate, send_hint, send_hints_for_late};
 
 pub(super) use batch::BatchPlan;
-pub(super) use fast_path::FastBatch;
+pub(super) use fast_path::{FastBatch, FastDelete, is_simple_delete};
 pub(super) use uncovered::check_uncovered;
 
 /// The state of one replica in a write.

@@ -25,7 +25,7 @@ use crate::key::Key;
 use crate::ring::{SLOTS, Slot, Token};
 use crate::storage::log::batch::HEADER_BYTES;
 use crate::storage::log::removed::RemovedSegments;
-use crate::storage::{HintHead, HintId, Position};
+use crate::storage::{HintHead, HintId, KeyUse, Position, ValuePointer};
 
 /// The unused end of a sealed segment counts as garbage up to the segment's length divided by this.
 const END_SHARE: u32 = 8;
@@ -357,6 +357,48 @@ impl Index {
             .chain(cells)
             .chain(summaries)
             .fold(0, |sum, read| sum ^ read)
+    }
+
+    /// Goes on after [`Index::prefetch`] for keys that commands will use, with the summaries of their
+    /// collections. Returns for each key that is only read the value that will probably be copied.
+    pub(in crate::storage) fn prefetch_for_commands<const N: usize>(
+        &self,
+        uses: &[KeyUse],
+    ) -> [Option<ValuePointer>; N] {
+        let pointer_of = |entry: &IndexEntry| match entry {
+            IndexEntry::Single { pointer, .. } => Some(*pointer),
+            IndexEntry::Full(_) => None,
+        };
+        let mut pointers = [None; N];
+        let mut typed = [None; N];
+        for ((pointer, typed), it) in pointers.iter_mut().zip(&mut typed).zip(uses) {
+            let Some(slot) = self.slot(it.token.slot()) else { continue };
+            let collections = slot.collections.as_deref();
+            *typed = collections.and_then(|all| Some((all, all.summaries.first_of(it.token)?)));
+            if typed.is_none() && it.only_reads {
+                *pointer = slot.keys.likely(it.token).and_then(|(_, entry)| pointer_of(entry));
+            }
+        }
+        if typed.iter().all(Option::is_none) {
+            return pointers;
+        }
+        // The loads overlap only in tight loops, and those of the second need those of the first.
+        let found = typed.iter().flatten();
+        let heads = found.clone().fold(0, |sum, (all, (at, summary))| {
+            let ends = [all.entries.first_key_value(), all.entries.last_key_value()];
+            ends.iter().flatten().fold(sum ^ at.0.0 ^ summary.entries(), |sum, it| sum ^ it.0.0.0)
+        });
+        let names = found.fold(0, |sum, (_, (at, _))| sum ^ at.1.as_bytes()[0]);
+        std::hint::black_box((heads, names));
+        for ((pointer, typed), it) in pointers.iter_mut().zip(typed).zip(uses) {
+            // Which member of a larger collection is wanted, only the command can tell.
+            if let Some((all, (at, _))) =
+                typed.filter(|(_, (_, of))| it.only_reads && of.entries() == 1)
+            {
+                *pointer = all.entries.range(at..).next().and_then(|(_, entry)| pointer_of(entry));
+            }
+        }
+        pointers
     }
 
     /// Makes room in a slot for the keys of `count` records that are about to be replayed.

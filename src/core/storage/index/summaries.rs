@@ -30,6 +30,12 @@ impl Summaries {
         self.by_token.contains_key(&token)
     }
 
+    /// The first summary with this token. Nothing of it is read yet.
+    #[inline]
+    pub(super) fn first_of(&self, token: Token) -> Option<&(Position, Collection)> {
+        self.by_token.get(&token)?.first()
+    }
+
     /// The summary of the key that has this bucket and name.
     pub(super) fn find(
         &self,

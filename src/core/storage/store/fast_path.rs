@@ -11,7 +11,7 @@ use crate::ring::{Slot, Token};
 use crate::storage::index::entry::IndexEntry;
 use crate::storage::index::ordered::Lookup;
 use crate::storage::log::record::{self, EntryDots};
-use crate::storage::{Disk, Position, Store, ValuePointer};
+use crate::storage::{Disk, KeyUse, Position, Store, ValuePointer};
 
 /// The size of a CPU cache line.
 const CACHE_LINE: usize = 64;
@@ -44,6 +44,15 @@ impl<D: Disk> Store<D> {
     /// Prefetches the index entries for `tokens`, so that the cache misses overlap.
     pub fn prefetch(&self, tokens: &[Token]) {
         std::hint::black_box(self.index.prefetch(tokens));
+    }
+
+    /// Prefetches what at most `N` commands will use: their index entries, and the values that they
+    /// read.
+    pub fn prefetch_for_commands<const N: usize>(&self, uses: &[KeyUse]) {
+        let mut tokens = [Token(0); N];
+        tokens.iter_mut().zip(uses).for_each(|(token, it)| *token = it.token);
+        self.prefetch(&tokens[..uses.len()]);
+        self.prefetch_values(&self.index.prefetch_for_commands::<N>(uses));
     }
 
     /// Prefetches values that will be copied soon, if they are in the tail cache.

@@ -39,6 +39,8 @@ pub enum BatchedMessage {
 pub struct Confirm {
     /// Each slot, with the fingerprint of its clock on the sender.
     pub slots: Vec<(Slot, u64)>,
+    /// Whether the receiver answers only when its clocks are on its disk.
+    pub synced: bool,
 }
 
 impl BatchedMessage {

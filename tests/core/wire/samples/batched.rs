@@ -19,8 +19,11 @@ fn slot() -> Slot {
 }
 
 pub(super) fn confirm() -> Sample {
-    let confirm = Confirm { slots: vec![(slot(), 0x0102_0304_0506_0708)] };
-    sample(BatchedMessage::Confirm(confirm), &[("count", 1), ("slot", 2), ("fingerprint", 8)])
+    let confirm = Confirm { slots: vec![(slot(), 0x0102_0304_0506_0708)], synced: true };
+    sample(
+        BatchedMessage::Confirm(confirm),
+        &[("synced", 1), ("count", 1), ("slot", 2), ("fingerprint", 8)],
+    )
 }
 
 pub(super) fn confirmed() -> Sample {

@@ -149,8 +149,8 @@ impl Cluster {
 
     /// Describes a difference between the versions of a key and its live writes, if there is one.
     /// Without a period no version may be left.
-    pub(crate) fn remains_of_history(&self) -> Option<String> {
-        let keys = self.calls.keys.iter().map(|it| &it.at).chain(&self.history.keys);
+    pub(crate) fn remains_of_history(&self, lease: Option<&RunKey>) -> Option<String> {
+        let keys = self.calls.keys.iter().map(|it| &it.at).chain(&self.history.keys).chain(lease);
         keys.flat_map(|key| self.copies_of(key).map(move |(node, shard)| (key, node, shard)))
             .find_map(|(key, node, shard)| {
                 let live =

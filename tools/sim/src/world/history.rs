@@ -53,18 +53,22 @@ impl World {
         while self.cluster.now < deadline && self.cluster.has_no_violation() {
             self.run_until(self.cluster.now + PRUNED_EVERY, |_| false);
             // Anti-entropy may still bring versions, and a marker may stop waiting for a lost write.
-            if self.cluster.remains_of_history().is_none() {
+            if self.remains_of_history().is_none() {
                 self.settle();
                 self.tidy();
             }
-            if self.cluster.remains_of_history().is_none() {
+            if self.remains_of_history().is_none() {
                 break;
             }
         }
-        self.report("history residue", self.cluster.remains_of_history());
+        self.report("history residue", self.remains_of_history());
         if self.cluster.has_no_violation() {
             self.listen();
         }
+    }
+
+    fn remains_of_history(&self) -> Option<String> {
+        self.cluster.remains_of_history(self.holders.key.as_ref())
     }
 
     fn check_snapshots(&mut self) {
