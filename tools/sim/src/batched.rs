@@ -8,6 +8,7 @@
 use bytes::{Bytes, BytesMut};
 use ringdove::causality::Value;
 use ringdove::fields::Reader;
+use ringdove::ring::Token;
 use ringdove::wire::{
     Action, Basis, BatchedCommand, Command, CommandBatch, CommandRunner, ConfirmedReplica, Content,
     Frame, GetReply, KeyAccess, Level, Options, Outcome, PlainKey, PutReply, Request, Response,
@@ -82,17 +83,24 @@ fn respond(request: Request, needed: u8, replica: &mut dyn ConfirmedReplica) -> 
             let reply = GetReply { values, context, answered: needed, needed, omitted: 0, source };
             Some(Response::GetReply(reply))
         }
-        Request::Put(write) => replica.overwrite(write).then(|| {
-            Response::PutReply(PutReply {
-                outcome: Outcome::Ok,
-                dot: None,
-                context: Bytes::new(),
-                owners: needed,
-                fallbacks: 0,
-                needed,
-                siblings: 0,
+        Request::Put(write) => {
+            // A batched reply does not say who has the write, and a sloppy one may rest on hints.
+            let ring = &replica.view().ring;
+            let slot = Token::of(&write.put.key).slot();
+            let has_fallbacks = ring.members.len() > ring.replica_set(slot).len();
+            let fallbacks = if has_fallbacks && !write.put.strict { needed } else { 0 };
+            replica.overwrite(write).then(|| {
+                Response::PutReply(PutReply {
+                    outcome: Outcome::Ok,
+                    dot: None,
+                    context: Bytes::new(),
+                    owners: needed - fallbacks,
+                    fallbacks,
+                    needed,
+                    siblings: 0,
+                })
             })
-        }),
+        }
         Request::Operation(operation) => {
             let Action::Commands(commands) = &operation.action else { return None };
             let mut results = Vec::new();
