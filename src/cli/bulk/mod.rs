@@ -5,6 +5,8 @@
 //! reader thread ─▶ lines (bounded) ─▶ workers, one request each ─▶ results ─▶ counting, printing
 //! ```
 //!
+//! Deletes first go to the node many at a time (`delete`), and the workers get only the rest.
+//!
 //! Invariants:
 //!
 //! - Every line is counted once, with its known outcome, and a failed line stops no other.
