@@ -2,12 +2,12 @@
 //!
 //! Each side becomes a set of *edits*. Edits of different places are all applied, an edit that several
 //! sides have made is applied once, and different edits of one place conflict. Unlike in diff3, edits may be
-//! next to each other, and additions at one place are all kept.
+//! next to each other, and objects with a unique `id` may be inserted wherever another side inserts.
 //!
 //! Where elements repeat, a list may not tell which of them was changed. The merge then tries several
 //! alignments, and gives up unless they agree.
 //!
-//! Not here: objects with an `id`, which are merged member by member (`union`).
+//! Not here: the members of objects with an `id` (`union`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,8 +40,13 @@ enum Alignment {
     ByIndex,
 }
 
-/// The list with the changes of all sides; `None` if they conflict.
-pub(super) fn merge(base: &[Json], sides: &[&[Json]]) -> Option<Vec<Json>> {
+/// The list with the changes of all sides; `None` if they conflict. `has_id` tells the elements that are
+/// known by their ID, and not by their place.
+pub(super) fn merge(
+    base: &[Json],
+    sides: &[&[Json]],
+    has_id: impl Fn(&Json) -> bool,
+) -> Option<Vec<Json>> {
     let repeats = |list: &[Json]| BTreeSet::from_iter(list).len() < list.len();
     let alignments = match repeats(base) || sides.iter().any(|side| repeats(side)) {
         true => &[Alignment::FromStart, Alignment::FromEnd, Alignment::ByIndex][..],
@@ -54,7 +59,10 @@ pub(super) fn merge(base: &[Json], sides: &[&[Json]]) -> Option<Vec<Json>> {
                 makers.entry(edit).or_default().insert(index);
             }
         }
-        if has_disputed_move(base, &makers) { None } else { apply(base, makers.into_keys()) }
+        if has_disputed_move(base, &makers) || has_rival_insertions(makers.keys(), &has_id) {
+            return None;
+        }
+        apply(base, makers.into_keys())
     });
     let first = results.next().flatten()?;
     let is_certain = results.all(|other| other.as_ref() == Some(&first));
@@ -90,11 +98,11 @@ fn edits<'a>(base: &[Json], side: &'a [Json], alignment: Alignment) -> Vec<Edit<
         Vec::from_iter(changed.map(|at| Edit { start: at, end: at + 1, added: &side[at..=at] }));
     // Two changed flags can also be read as a removal and an insertion, which is no simpler.
     let diff_size = by_diff.iter().map(|it| it.added.len().max(it.end - it.start)).sum();
-    let has_moved = |edit: &Edit<'_>| base.contains(&edit.added[0]);
-    let is_swap = by_index.len() == 2
-        && BTreeSet::from_iter(base).len() == base.len()
-        && by_index.iter().all(has_moved);
-    if alignment == Alignment::ByIndex || by_index.len() <= diff_size && !is_swap {
+    // But among distinct elements, one that has another index has been moved or shifted.
+    let distinct = BTreeSet::from_iter(base);
+    let has_moved =
+        distinct.len() == base.len() && by_index.iter().any(|it| distinct.contains(&it.added[0]));
+    if alignment == Alignment::ByIndex || by_index.len() <= diff_size && !has_moved {
         by_index
     } else {
         by_diff
@@ -148,6 +156,17 @@ fn has_disputed_move(base: &[Json], makers: &BTreeMap<Edit<'_>, BTreeSet<usize>>
     })
 }
 
+/// Whether two of these different edits insert elements without an ID at one place.
+fn has_rival_insertions<'a>(
+    edits: impl Iterator<Item = &'a Edit<'a>>,
+    has_id: impl Fn(&Json) -> bool,
+) -> bool {
+    let mut places = BTreeSet::new();
+    edits
+        .filter(|edit| edit.is_insertion() && !edit.added.iter().all(&has_id))
+        .any(|edit| !places.insert(edit.start))
+}
+
 /// Applies sorted edits; `None` if two of them conflict.
 fn apply<'a>(base: &[Json], edits: impl Iterator<Item = Edit<'a>>) -> Option<Vec<Json>> {
     let mut merged = Vec::new();
@@ -191,6 +210,10 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    fn merge(base: &[Json], sides: &[&[Json]]) -> Option<Vec<Json>> {
+        super::merge(base, sides, |_| false)
+    }
+
     fn merged(base: &str, sides: [&str; 2]) -> Option<String> {
         let read = |text: &str| match Json::read(text.as_bytes()) {
             Ok(Json::List(items)) => items,
@@ -203,12 +226,12 @@ mod tests {
     #[test]
     fn each_side_keeps_its_removals_additions_repetitions_and_order() {
         for (base, sides, wanted) in [
-            ("[1,2]", ["[2,3]", "[1,2,4]"], "[2,3,4]"),
+            ("[1,2]", ["[2,3]", "[1,4,2]"], "[4,2,3]"),
             ("[1,2]", ["[1]", "[1,2,3]"], "[1,3]"),
-            ("[1]", ["[1,2]", "[1,2,3]"], "[1,2,3]"),
-            ("[1]", ["[1,1]", "[1,2]"], "[1,1,2]"),
+            ("[1]", ["[1,2]", "[0,1,2]"], "[0,1,2]"),
+            ("[1,2]", ["[1,1,2]", "[1,2,3]"], "[1,1,2,3]"),
             ("[1,2]", ["[1,2,3]", "[0,1,2]"], "[0,1,2,3]"),
-            ("[1,2]", ["[1,2,3]", "[2,1]"], "[2,1,3]"),
+            ("[1,2,3]", ["[1,2,3,4]", "[2,1,3]"], "[2,1,3,4]"),
             ("[[1],[2]]", ["[[3],[2]]", "[[1],[4]]"], "[[3],[4]]"),
             ("[1,2,1]", ["[2,1]", "[2,1,3,4]"], "[2,1,3,4]"),
             ("[1,2,1]", ["[2,1]", "[1,2]"], "[2]"),
@@ -225,6 +248,10 @@ mod tests {
     fn different_changes_of_one_place_conflict() {
         for (why, base, sides) in [
             ("both replace", "[5,0]", ["[5,7]", "[5,9]"]),
+            ("both append", "[1]", ["[1,2]", "[1,3]"]),
+            ("one drops the oldest, and both append", "[1,2]", ["[2,3]", "[1,2,4]"]),
+            ("both insert", "[1,4]", ["[1,2,4]", "[1,3,4]"]),
+            ("one appends more than the other", "[1]", ["[1,2]", "[1,2,3]"]),
             ("one replaces, one removes", r#"[{"n":1}]"#, [r#"[{"n":2}]"#, "[]"]),
             ("one moves, one removes", "[1,2,3]", ["[2,3,1]", "[2,3]"]),
             ("both move", "[1,2,3,4,5]", ["[2,3,1,4,5]", "[2,3,4,5,1]"]),

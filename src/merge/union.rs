@@ -28,6 +28,14 @@ pub(crate) struct Conflict {
     pub sides: Vec<(usize, Option<Json>)>,
 }
 
+impl Conflict {
+    /// Whether all sides have a list here, so that a [`union`] would have no conflict.
+    #[cfg(feature = "cli")]
+    pub(crate) fn is_between_lists(&self) -> bool {
+        self.sides.iter().all(|(_, value)| matches!(value, Some(Json::List(_))))
+    }
+}
+
 impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let side = |(index, value): &(usize, Option<Json>)| match value {
@@ -149,7 +157,9 @@ impl Merge {
         };
         let all =
             Vec::from_iter(all.iter().map(|it| Vec::from_iter(it.iter().filter_map(aligned))));
-        let order = lists::merge(&all[0], &Vec::from_iter(all[1..].iter().map(Vec::as_slice)))?;
+        let has_id = |item: &Json| get(item, ID).is_some_and(|id| objects.contains_key(id));
+        let sides = Vec::from_iter(all[1..].iter().map(Vec::as_slice));
+        let order = lists::merge(&all[0], &sides, has_id)?;
         let mut merged = Vec::new();
         for item in order {
             match get(&item, ID).and_then(|id| objects.get_mut(id)) {
@@ -340,6 +350,11 @@ mod tests {
         assert_eq!(merged(swapped), r#"[{"id":3},{"id":4},{"id":2,"n":1},"note"]"#);
         assert_eq!(merged([counted, &counted.replace("2}", "3}")]), "$[id=1].n");
         assert_eq!(merged([counted, swapped[0]]), "$[id=1]");
+
+        let appended = |item: &str| counted.replace(']', &format!(",{item}]"));
+        let object = appended(r#"{"id":3}"#);
+        assert_eq!(merged([&object, &appended("7")]), appended(r#"7,{"id":3}"#));
+        assert_eq!(merged([&appended(r#"{"n":3}"#), &appended("7")]), "$");
     }
 
     fn any_json() -> impl Strategy<Value = Json> {

@@ -322,13 +322,18 @@ fn a_three_way_merge_keeps_removals_and_reports_what_both_sides_changed() {
     peer.run(&[
         "put",
         "three",
-        r#"["tea","egg"]"#,
+        r#"["egg","tea"]"#,
         "--context",
         root["context"].as_str().expect("a context"),
     ])
     .with(0);
     all(&peer, &["siblings resolve three --merge json"]);
-    assert_eq!(peer.typed("get three").with(0).out, r#"["tea","egg","milk"]"#);
+    assert_eq!(peer.typed("get three").with(0).out, r#"["egg","tea","milk"]"#);
+
+    fork(&peer, "both", ["[1]", "[1,2]", "[1,3]"]);
+    let told = peer.typed("siblings resolve both --merge json").with(4);
+    assert!(told.err.contains("$: #1 has [1,2], #2 has [1,3]"), "{}", told.err);
+    assert!(told.err.contains("--merge json-union"), "{}", told.err);
 }
 
 #[test]

@@ -101,8 +101,8 @@ A picked value keeps its TTL. Any other new value expires when the last of the r
 have, so never if one of them has no TTL. --ttl and --no-ttl choose otherwise.
 
 --merge json is a three-way merge with the common ancestor, from the bucket's history or from
---base. What one side has removed stays removed. Where two sides have changed a field differently,
-it names the places, writes nothing and exits with 4.
+--base. What one side has removed stays removed. Where two sides have changed a field or a place
+in a list differently, it names the places, writes nothing and exits with 4.
 
 --merge json-union needs no ancestor. It merges objects member by member, and unites lists. Where
 values contradict each other, it names the places, writes nothing and exits with 4.

@@ -11,7 +11,7 @@ use crate::cli::typed::is_unsupported;
 use crate::cli::words::count;
 use crate::client::{GetResponse, RequestError};
 use crate::key::Key;
-use crate::merge::{MergeError, merge_by_history};
+use crate::merge::{Conflict, MergeError, merge_by_history};
 use crate::wire::{HistoryError, Level};
 
 /// The most conflicts that are reported one by one.
@@ -60,6 +60,10 @@ pub(super) fn merge_error(key: &Key, error: &MergeError) -> CliError {
         }
         MergeError::NotJson(why) => (Exit::Error, why.clone()),
         MergeError::Conflicts(found) => {
+            if found.iter().all(Conflict::is_between_lists) {
+                let what = "keep the elements of all lists, each once";
+                ways.insert(0, command("--merge json-union", what));
+            }
             let places = count(found.len() as u64, "place", "places");
             (
                 Exit::Conflict,
