@@ -313,6 +313,29 @@ fn a_source_with_little_free_memory_evicts_nothing() {
 
 #[test]
 #[ignore = "needs redis-server and redis-cli"]
+fn large_elements_in_the_middle_of_a_list_are_not_asked_for_together() {
+    // Redis closes a connection that has this much to receive.
+    let source = Redis::start(&["--client-output-buffer-limit", "normal 3mb 0 0"]);
+    let fill = "for at = 1, 6000 do \
+        redis.call('RPUSH', 'list', at > 1000 and at <= 1020 and ('x'):rep(4e5) or at) end";
+    source.ask(&format!("EVAL \"{fill}\" 0\n"));
+    let pages = || {
+        source.ask("CONFIG RESETSTAT\n");
+        let dry_run = run(&["import", &source.url(), "--dry-run", "-b", "serial:b", "-o", "json"]);
+        let report = dry_run.with(0).json();
+        let statistics = source.ask("INFO commandstats\n");
+        let calls = statistics.split("cmdstat_lrange:calls=").nth(1).expect("it was called");
+        let calls = calls.split(',').next().and_then(|it| it.parse::<u32>().ok());
+        (calls.expect("a number"), report["disk_bytes"].as_u64())
+    };
+    let (measured, bytes) = pages();
+    assert!(measured < 600 && bytes > Some(8_000_000), "{measured} calls, {bytes:?} bytes");
+    source.ask("ACL SETUSER default -@scripting\n");
+    assert_eq!(pages(), (6001, bytes));
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
 fn a_collection_whose_last_page_does_not_fit_leaves_its_namesake() {
     let source = Redis::start(&[]);
     source.ask(&format!("RPUSH jobs{}\n", numbered(600, |it| format!(" {it}"))));

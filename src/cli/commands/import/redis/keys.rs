@@ -12,7 +12,7 @@ use std::io;
 use async_channel::{Receiver, Sender};
 use bytes::Bytes;
 
-use super::paging::{ASKED_BYTES_MAX, Paging};
+use super::paging::{ASKED_BYTES_MAX, ListMeasurer, Paging};
 use super::server::{Server, Words};
 use crate::cli::bulk::{InFlightBudget, Permit};
 use crate::cli::expiry::now_ms;
@@ -107,6 +107,7 @@ pub(super) struct KeyReader<'a> {
     /// replaces anything.
     pub(super) checks_first: bool,
     pub(super) budget: &'a InFlightBudget,
+    pub(super) lists: ListMeasurer,
     /// Takes what is found. It fails when the command has stopped.
     pub(super) emit: &'a mut dyn FnMut(Found) -> io::Result<()>,
 }
@@ -328,6 +329,9 @@ impl KeyReader<'_> {
         header: &Header,
         paging: &mut Paging,
     ) -> io::Result<Result<Page, String>> {
+        if header.kind == Kind::List {
+            self.lists.shorten(self.server, header.key.key(), paging)?;
+        }
         let reply = self.server.ask_all(&[page_command(header, paging)])?.remove(0);
         self.page(header, paging, &reply)
     }

@@ -3,6 +3,17 @@
 //! Redis counts the replies that wait for a client as used memory, and evicts keys to make room for them.
 //! It does not tell the size of a member before it sends it. So the pages of a large collection begin with
 //! one member, and grow as far as the members that have come, and the mean of the rest, allow.
+//!
+//! That is enough for hashes and sets, whose members come in the order of a seeded hash function, so that
+//! each page is a random sample. The large elements of a list can all be neighbours. So the server measures
+//! each page of a large list first, or else sends one element at a time.
+
+use std::io;
+
+use bytes::Bytes;
+
+use super::server::Server;
+use crate::resp::SourceReply;
 
 /// About the most bytes that are asked for at once, unless one member is larger.
 pub(super) const ASKED_BYTES_MAX: u64 = 1 << 20;
@@ -10,12 +21,75 @@ const PAGE_MEMBERS_MAX: u64 = 256;
 /// What the first page is assumed to have if the server does not tell the size of its collection.
 const UNKNOWN_PAGE_BYTES: u64 = ASKED_BYTES_MAX / 8;
 
+/// Given a list, an index, a count and a number of bytes, returns how many of those elements fit. It copies
+/// few at a time, and frees them, because newer servers count a script's garbage as used memory too.
+const MEASURE_PAGE: &str = "\
+local first, count, room, fitting = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3]), 0
+for at = first, first + count - 1, 16 do
+    for _, element in ipairs(redis.call('LRANGE', KEYS[1], at, math.min(at + 16, first + count) - 1)) do
+        room = room - #element
+        if room >= 0 then fitting = fitting + 1 end
+    end
+    if room < 0 then
+        collectgarbage()
+        return fitting
+    end
+end
+return count";
+
+/// Measures the pages of lists at one server.
+pub(super) struct ListMeasurer {
+    /// The commands for a script that the server has not refused yet.
+    commands: &'static [&'static str],
+}
+
+impl ListMeasurer {
+    pub(super) fn new() -> Self {
+        ListMeasurer { commands: &["EVAL_RO", "EVAL"] }
+    }
+
+    /// Shortens the next page of a list to the elements that are known to fit, or to one.
+    pub(super) fn shorten(
+        &mut self,
+        server: &mut Server,
+        list: &[u8],
+        paging: &mut Paging,
+    ) -> io::Result<()> {
+        if paging.is_small || paging.count == 1 {
+            return Ok(());
+        }
+        let numbers = [paging.cursor, paging.count, ASKED_BYTES_MAX];
+        paging.count = 1;
+        while let [name, others @ ..] = self.commands {
+            let mut command = Vec::from([*name, MEASURE_PAGE, "1"].map(Bytes::from));
+            command.push(Bytes::copy_from_slice(list));
+            command.extend(numbers.map(|it| Bytes::from(it.to_string())));
+            match server.ask_all(&[command])?.remove(0) {
+                SourceReply::Number(fitting) => {
+                    paging.count = fitting.clamp(1, numbers[1] as i64) as u64;
+                    break;
+                }
+                // The read of the page reports what has become of this key.
+                SourceReply::Error(why) if is_about_the_key(&why) => break,
+                _ => self.commands = others,
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_about_the_key(error: &str) -> bool {
+    error.contains("WRONGTYPE") || error.starts_with("MOVED") || error.starts_with("ASK")
+}
+
 /// The next page of a key.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Paging {
     pub(super) cursor: u64,
     /// How many members are asked for.
     pub(super) count: u64,
+    /// Whether all members together may be asked for at once.
+    is_small: bool,
     members_left: u64,
     /// The memory that they take in the server, if it tells that.
     bytes_left: Option<u64>,
@@ -27,7 +101,14 @@ impl Paging {
     pub(super) fn new(members: u64, bytes: Option<u64>) -> Self {
         let is_small = bytes.is_some_and(|it| it <= ASKED_BYTES_MAX);
         let count = if is_small { PAGE_MEMBERS_MAX } else { 1 };
-        Paging { cursor: 0, count, members_left: members, bytes_left: bytes, largest_member: 0 }
+        Paging {
+            cursor: 0,
+            count,
+            is_small,
+            members_left: members,
+            bytes_left: bytes,
+            largest_member: 0,
+        }
     }
 
     /// The bytes that the first page may have. One member may be most of its collection.

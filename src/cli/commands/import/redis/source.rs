@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::keys::{Found, KeyReader};
+use super::paging::ListMeasurer;
 use super::server::{Location, Server, is_wrong_name};
 use super::server_facts::Database;
 use crate::cli::bulk::InFlightBudget;
@@ -159,6 +160,7 @@ impl Source {
                         has_field_ttls: database.has_field_ttls,
                         checks_first,
                         budget: &budget,
+                        lists: ListMeasurer::new(),
                         emit: &mut |found| match emit(number, found) {
                             true => Ok(()),
                             false => Err(io::Error::other("the command has stopped")),
