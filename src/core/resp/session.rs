@@ -106,7 +106,10 @@ enum Stage {
     QueuedTogether(Vec<Arguments>, usize),
     Running(Running),
     /// The command is in a batch, and holds this lock.
-    Batched(Token),
+    Batched {
+        lock: Token,
+        writes: bool,
+    },
     /// The command's encoded reply waits for the earlier replies.
     Done(Chunks),
 }

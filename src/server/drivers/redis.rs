@@ -272,7 +272,17 @@ impl<D: Disk> Driver<D> {
     }
 
     /// Queues the requests that a step of a session has made, and schedules its other effects.
-    pub(super) fn after_session_step(&mut self, at: usize, mut requests: Vec<Request>) {
+    pub(super) fn after_session_step(&mut self, at: usize, requests: Vec<Request>) {
+        self.after_session_step_without_write(at, requests);
+        self.sockets.mark_dirty(at);
+    }
+
+    /// Like [`Driver::after_session_step`], if a later step will have the replies written.
+    pub(super) fn after_session_step_without_write(
+        &mut self,
+        at: usize,
+        mut requests: Vec<Request>,
+    ) {
         let id = self.sockets.connections.id(at);
         let connection = self.sockets.connections.get_mut(at);
         let Some((redis, _)) = connection.and_then(Connection::as_redis) else { return };
@@ -284,7 +294,7 @@ impl<D: Disk> Driver<D> {
         if redis.session.uses_channels() {
             self.serve_channels(at);
         }
-        self.replied(at);
+        self.account_replies(at);
         self.report_drained();
     }
 
@@ -384,10 +394,14 @@ impl<D: Disk> Driver<D> {
 
     /// Schedules the writing of replies, and resumes reading if the connection has room again.
     pub(in crate::server) fn replied(&mut self, at: usize) {
+        self.sockets.mark_dirty(at);
+        self.account_replies(at);
+    }
+
+    fn account_replies(&mut self, at: usize) {
         self.sockets.account_memory(at);
         self.sockets.account_expected_replies(at);
         self.context.counters.frames_out.add_single_writer(1);
-        self.sockets.mark_dirty(at);
         self.sockets.resume(at);
     }
 }

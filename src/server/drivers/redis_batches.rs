@@ -129,12 +129,14 @@ impl<D: Disk> Driver<D> {
             }
             redis.session.set_clock(self.now_micros);
             redis.session.set_wall_clock(self.now.wall_ms);
-            redis.session.end_batched((number, command), reply, &mut requests, out);
+            if !redis.session.end_batched((number, command), reply, &mut requests, out) {
+                self.sockets.mark_dirty(at);
+            }
             // The bookkeeping is done once for the consecutive replies to one client.
             let next =
                 replies.peek().map(|(index, _)| batch.senders[usize::from(*index)].connection);
             if next != Some(connection) {
-                self.after_session_step(at, requests);
+                self.after_session_step_without_write(at, requests);
                 requests = std::mem::take(&mut self.redis_requests);
             }
         }

@@ -77,7 +77,8 @@ impl Session {
         let bytes = command.bytes.len();
         let load = Load { keys: 1, argument_bytes: bytes, reads: 0, held: bytes };
         let began_micros = Some(self.now_micros);
-        let added = self.push(Stage::Batched(lock), Vec::new(), load);
+        let stage = Stage::Batched { lock, writes: command.access.writes() };
+        let added = self.push(stage, Vec::new(), load);
         added.index = Some(command.index);
         added.began_micros = began_micros;
         Some(number)
@@ -90,7 +91,8 @@ impl Session {
     }
 
     /// Handles what has become of a batched command. Replies that can be sent are appended to `out`,
-    /// and requests to `ask`.
+    /// and requests to `ask`. Returns whether the write of `out` to the client can be left to the end of
+    /// another batched command.
     #[inline]
     pub fn end_batched(
         &mut self,
@@ -98,9 +100,9 @@ impl Session {
         reply: BatchedReply<'_>,
         ask: &mut Vec<Request>,
         out: &mut Chunks,
-    ) {
+    ) -> bool {
         let at = (number - self.first) as usize;
-        let Stage::Batched(lock) = self.commands[at].stage else {
+        let Stage::Batched { lock, .. } = self.commands[at].stage else {
             unreachable!("a batched command gets one reply")
         };
         let arguments = || {
@@ -124,14 +126,16 @@ impl Session {
                 let load = Load { reads: (!command.access.writes()).into(), ..queued.load };
                 self.load.change(&mut queued.load, load);
                 self.ready.push_back(number);
-                return self.begin_ready(ask, out);
+                self.begin_ready(ask, out);
+                return false;
             }
         };
         self.backoff.next = 0;
         self.release(&[lock]);
         let ended = &mut self.commands[at];
+        let began_micros = ended.began_micros;
         if let (Some(observer), Some(index)) = (&self.observer, ended.index) {
-            let micros = ended.began_micros.map_or(0, |at| self.now_micros.saturating_sub(at));
+            let micros = began_micros.map_or(0, |at| self.now_micros.saturating_sub(at));
             observer.on_batched_end((index, micros), is_hit, arguments, &self.settings);
         }
         if at == 0 {
@@ -147,6 +151,20 @@ impl Session {
         }
         self.send_replies(out);
         self.begin_ready(ask, out);
+        self.waits_for_same_pipeline(began_micros, command.access)
+    }
+
+    /// Whether the next reply is that of a batched command which has arrived with one that has just ended.
+    ///
+    /// The commands of a pipeline run on several shards and nodes, and a write to the socket for each of
+    /// those would cost more than the commands. But no reply waits for a command that has arrived later,
+    /// and the reply to a read does not wait for an fsync.
+    #[inline]
+    fn waits_for_same_pipeline(&self, began_micros: Option<u64>, ended: KeyAccess) -> bool {
+        self.commands.front().is_some_and(|next| {
+            matches!(next.stage, Stage::Batched { writes, .. } if ended.writes() || !writes)
+                && next.began_micros <= began_micros
+        })
     }
 
     /// Sets the node's clock, in milliseconds since 1970, for [`Session::end_batched`].

@@ -234,6 +234,30 @@ fn the_time_of_a_declined_command_counts_from_the_start_of_its_batch() {
     assert_eq!(counts.micros.iter().map(|it| it.get()).sum::<u64>(), 104_000);
 }
 
+#[test]
+fn a_reply_waits_only_for_commands_that_have_arrived_with_its_own() {
+    // Each command with the time of its arrival. The first one is answered.
+    let is_deferred = |commands: &[(&str, u64)]| {
+        let Model { session, in_flight, out, .. } = &mut Model::new();
+        let mut batch = wire::CommandBatchBuilder::default();
+        let first = session.first;
+        for ((name, micros), key) in commands.iter().zip('a'..) {
+            let bytes = format!("*2\r\n${}\r\n{name}\r\n$1\r\n{key}\r\n", name.len());
+            let command = Batchable::of(bytes.as_bytes()).expect("it qualifies");
+            session.set_clock(*micros);
+            session.begin_batched(&command, 0).expect("its key is free");
+            batch.push(Token(0), command.access, |out| session.put_batched(&command, out));
+        }
+        let reply = wire::BatchedReply::Done(b"\0:1\r\n");
+        session.end_batched((first, batch.finish().at(0)), reply, in_flight, out)
+    };
+    assert!(is_deferred(&[("GET", 5), ("GET", 5)]));
+    assert!(is_deferred(&[("INCR", 5), ("INCR", 5)]));
+    assert!(!is_deferred(&[("GET", 5)]));
+    assert!(!is_deferred(&[("GET", 5), ("GET", 6)]));
+    assert!(!is_deferred(&[("GET", 5), ("INCR", 5)]));
+}
+
 /// A session on one of four nodes whose ring has just switched on a feature, and 100 keys of which
 /// that node is a replica, or is not, as requested.
 fn with_feature(feature: Feature, is_replica: bool) -> (Model, Vec<String>) {
