@@ -30,12 +30,14 @@ pub(super) enum Place {
     At(MemberNumber),
 }
 
-/// Returns where a command runs, or `None` if it must become a request.
+/// Returns where a command runs, or `None` if it must become a request. `outgoing` has the earlier
+/// commands of its batch.
 #[inline]
 pub(super) fn place_of<D: Disk>(
     core: &Core<D>,
     source: Source,
     command: &BatchedCommand<'_>,
+    outgoing: &Outgoing,
 ) -> Option<Place> {
     let slot = command.token.slot();
     let view = core.view.as_ref().filter(|_| core.is_in_shard(slot))?;
@@ -52,8 +54,11 @@ pub(super) fn place_of<D: Disk>(
         }
         let is_candidate = |it: &MemberNumber| *it != view.me && view.is_up(*it);
         let replicas = view.ring.replica_set(slot).iter().copied().filter(is_candidate);
-        let distance = |it: &MemberNumber| core.slow_peers.distance(*it, !view.is_near(*it));
-        return replicas.min_by_key(distance).filter(|_| may_forward).map(Place::At);
+        // Each further member costs a message, and a confirmation of its own.
+        let cost = |it: &MemberNumber| {
+            (core.slow_peers.distance(*it, !view.is_near(*it)), !outgoing.has_reads_for(*it))
+        };
+        return replicas.min_by_key(cost).filter(|_| may_forward).map(Place::At);
     }
     if may_forward {
         let preference = Preference { slot, scope: Scope::Cluster, options: Options::NONE };
@@ -84,6 +89,11 @@ struct Part {
 }
 
 impl Outgoing {
+    #[inline]
+    fn has_reads_for(&self, member: MemberNumber) -> bool {
+        self.0.iter().any(|it| it.member == member && !it.writes)
+    }
+
     #[inline]
     pub(super) fn add<D: Disk>(
         &mut self,

@@ -150,7 +150,8 @@ impl<D: Disk> Shard<D> {
         let mut outgoing = Outgoing::default();
         let mut replies = ReplyBatchBuilder::default();
         for (index, command) in (0..).zip(batch.iter()) {
-            let place = if is_admitted { place_of(&self.core, source, &command) } else { None };
+            let place =
+                is_admitted.then(|| place_of(&self.core, source, &command, &outgoing)).flatten();
             match (place, command.access) {
                 (Some(Place::Here), KeyAccess::Overwrite) => {
                     overwrites.push(Listed::of(&command, index));
