@@ -1,5 +1,5 @@
-//! The fast path for a write of one member or one increment, which copies neither the entry nor the
-//! clock.
+//! The fast path for a write of one member or one increment, and for the delete of one member. It
+//! copies neither the entry nor the clock.
 //!
 //! Invariant: the store changes exactly as with [`Core::apply`]. Not here: plain writes
 //! (`put::fast_path`, `replica_write`).
@@ -19,10 +19,10 @@ use crate::wire::StoreRef;
 const VALUE_BYTES_MAX: usize = 16 << 10;
 
 impl<D: Disk> Core<D> {
-    /// Applies a delta that replaces the only value of a subkey, or adds its first. Returns
-    /// `false`, and changes nothing, for any other delta.
+    /// Applies a delta that replaces or deletes the only value of a subkey, or adds its first.
+    /// Returns `false`, and changes nothing, for any other delta.
     pub(in crate::shard) fn apply_fast(&mut self, at: &Position, delta: &Delta<Value>) -> bool {
-        let [(dot, value)] = &delta.values[..] else { return false };
+        let [(dot, value)] = &delta.values[..] else { return self.delete_fast(at, delta) };
         let clock = self.store.clock(at.0.slot());
         // A known dot is a duplicate, and a context beyond the clock leaves a residual context.
         let fits = at.1.is_subkey()
@@ -41,6 +41,26 @@ impl<D: Disk> Core<D> {
         let is_applied = self.stage_subkey(at, (*dot, value), |old| delta.context.contains(old));
         self.scratch = encoded;
         is_applied
+    }
+
+    fn delete_fast(&mut self, at: &Position, delta: &Delta<Value>) -> bool {
+        let Some(dot) = delta.deleted else { return false };
+        let slot = at.0.slot();
+        let clock = self.store.clock(slot);
+        let fits = at.1.is_subkey()
+            && !Subkey::is_marks(&at.1)
+            && delta.values.is_empty()
+            && delta.replaced.is_empty()
+            && delta.renewals.is_empty()
+            && !clock.contains(dot)
+            && delta.context.is_below(clock)
+            && is_enabled()
+            && self.store.only_dot_of_subkey(at).is_some_and(|old| delta.context.contains(old));
+        if fits {
+            self.store.stage_delete((slot, at.0, at.1.as_bytes()), dot);
+            self.after_subkey_staged(at, dot);
+        }
+        fits
     }
 
     /// Like [`Core::apply_fast`], for a write of a subkey that is still encoded.
@@ -62,15 +82,20 @@ impl<D: Disk> Core<D> {
         let is_staged =
             !Subkey::is_of_transactions(&at.1) && self.store.try_stage_subkey(at, value, replaces);
         if is_staged {
-            self.recent_writes.note(at.0.slot(), &at.1, &[value.0]);
             self.observe_value(&at.1, value.1.stamp());
-            self.orders.note_stored_change(&at.1, &self.store);
-            self.staged();
-            if !Subkey::is_marks(&at.1) {
-                self.entry_counts.note_stored_change(at.0.slot(), &at.1, &self.store);
-                self.key_changed(at.0, at.1.as_bytes());
-            }
+            self.after_subkey_staged(at, value.0);
         }
         is_staged
+    }
+
+    #[inline]
+    fn after_subkey_staged(&mut self, at: &Position, dot: Dot) {
+        self.recent_writes.note(at.0.slot(), &at.1, &[dot]);
+        self.orders.note_stored_change(&at.1, &self.store);
+        self.staged();
+        if !Subkey::is_marks(&at.1) {
+            self.entry_counts.note_stored_change(at.0.slot(), &at.1, &self.store);
+            self.key_changed(at.0, at.1.as_bytes());
+        }
     }
 }

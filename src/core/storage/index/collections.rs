@@ -7,9 +7,11 @@
 //! (`types`), and which keys are cached (`cache`).
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::ops::Bound::{self, Excluded, Unbounded};
 
-use super::entry::IndexEntry;
+use super::entry::{IndexEntry, account_replacement};
+use super::space::SpaceUsage;
 use super::summaries::Summaries;
 use super::summary::{Collection, live_values};
 use crate::causality::{Actor, Dot, DotSet};
@@ -81,20 +83,6 @@ impl Collections {
         unknown_to(&self.by_dot, clock).map(|(_, key)| key)
     }
 
-    /// Whether any entry in the cell of `at` other than `at` itself is live.
-    fn has_live_neighbour(&self, at: &Position, subkey: &Subkey<'_>) -> bool {
-        let of_cell = |(other, entry): (&Position, &IndexEntry)| {
-            let parts = Subkey::of(&other.1).filter(|it| it.is_in_cell_of(subkey))?;
-            (other.0 == at.0 && other.1.parts() == at.1.parts()).then(|| live_values(&parts, entry))
-        };
-        // A set has no runs, so each of its cells is one entry.
-        subkey.section != Section::Cells(DataType::Set) && {
-            let later = self.entries.range((Excluded(at), Unbounded)).map_while(of_cell);
-            let earlier = self.entries.range((Unbounded, Excluded(at))).rev().map_while(of_cell);
-            later.chain(earlier).any(|live| live > 0)
-        }
-    }
-
     /// Replaces the entry at a position by one with a single value, and returns the previous one.
     /// Gives `now` back unless that was a single value which `is_alike`. The summary stays as it is.
     pub(super) fn replace_single(
@@ -126,28 +114,41 @@ impl Collections {
         &mut self,
         (parent, at): (&Position, &Position),
         now: Option<IndexEntry>,
+        space: &mut SpaceUsage,
     ) -> Option<IndexEntry> {
         let subkey = Subkey::of(&at.1).expect("only subkeys are kept here");
         let is_live =
             |entry: Option<&IndexEntry>| entry.is_some_and(|it| live_values(&subkey, it) > 0);
         let exists = is_live(now.as_ref());
-        let before = match now {
-            Some(now) => self.entries.insert(at.clone(), now),
-            None => self.entries.remove(at),
+        // In a large collection a search costs more than all the rest, so one serves for everything.
+        let place = self.entries.entry(at.clone());
+        let held = match &place {
+            Entry::Occupied(place) => Some(place.get()),
+            Entry::Vacant(_) => None,
         };
-        let cell_changed =
-            exists != is_live(before.as_ref()) && !self.has_live_neighbour(at, &subkey);
+        account_replacement(space, at.1.as_bytes(), held, now.as_ref());
         let summary = self.summaries.get_or_add(parent);
         summary.is_used.set(true);
-        if let Some(before) = &before {
-            before.each_dot(|dot| _ = self.by_dot.remove(&dot));
-            summary.remove(&subkey, before);
+        if let Some(held) = held {
+            held.each_dot(|dot| _ = self.by_dot.remove(&dot));
+            summary.remove(&subkey, held);
         }
-        // The stored key is shared, so that its bytes are kept once.
-        if let Some((stored, now)) = self.entries.get_key_value(at) {
-            now.each_dot(|dot| _ = self.by_dot.insert(dot, stored.1.clone()));
+        if let Some(now) = &now {
+            // The stored key is shared, so that its bytes are kept once.
+            now.each_dot(|dot| _ = self.by_dot.insert(dot, place.key().1.clone()));
             summary.add(&subkey, now);
         }
+        let before = match (place, now) {
+            (Entry::Occupied(mut place), Some(now)) => Some(place.insert(now)),
+            (Entry::Occupied(place), None) => Some(place.remove()),
+            (Entry::Vacant(place), Some(now)) => {
+                place.insert(now);
+                None
+            }
+            (Entry::Vacant(_), None) => None,
+        };
+        let cell_changed =
+            exists != is_live(before.as_ref()) && !has_live_neighbour(&self.entries, at, &subkey);
         if cell_changed {
             summary.count_cell(subkey.section, exists);
         }
@@ -168,6 +169,23 @@ impl Collections {
         });
         entry_memory(&at.1, &entry)
     }
+}
+
+/// Whether any entry in the cell of `at` other than `at` itself is live.
+fn has_live_neighbour(
+    entries: &BTreeMap<Position, IndexEntry>,
+    at: &Position,
+    subkey: &Subkey<'_>,
+) -> bool {
+    let of_cell = |(other, entry): (&Position, &IndexEntry)| {
+        let parts = Subkey::of(&other.1).filter(|it| it.is_in_cell_of(subkey))?;
+        (other.0 == at.0 && other.1.parts() == at.1.parts()).then(|| live_values(&parts, entry))
+    };
+    let later = || entries.range((Excluded(at), Unbounded)).map_while(of_cell);
+    let earlier = || entries.range((Unbounded, Excluded(at))).rev().map_while(of_cell);
+    // A set has no runs, so each of its cells is one entry. In other cells only runs follow another.
+    subkey.section != Section::Cells(DataType::Set)
+        && (later().any(|live| live > 0) || subkey.run.is_some() && earlier().any(|live| live > 0))
 }
 
 /// The actors of a map's dots.

@@ -96,10 +96,9 @@ impl Index {
             |entry: &Option<IndexEntry>| entry.as_ref().map_or(0, |it| entry_memory(&at.1, it));
         let memory_now = memory_of(&now);
         let counts_now = Counts::of_subkey(key, now.as_ref());
-        account_replacement(space, key, collections.get(at), now.as_ref());
 
         let totals_before = Totals::of(collections.summary_mut(&parent));
-        let before = collections.replace((&parent, at), now);
+        let before = collections.replace((&parent, at), now, space);
         let totals = Totals::of(collections.summary_mut(&parent));
         if collections.is_empty() {
             index.collections = None;

@@ -172,6 +172,15 @@ impl<D: Disk> Store<D> {
         self.index.put_entry(slot, (token, key), named, Entry::default());
     }
 
+    /// Loads a subkey, and returns its dot if it has one value and nothing else.
+    pub fn only_dot_of_subkey(&mut self, at: &Position) -> Option<Dot> {
+        self.index.load(at.0, at.1.as_bytes());
+        match self.index.collections(at.0.slot())?.get(at)? {
+            IndexEntry::Single { dot, .. } => Some(*dot),
+            IndexEntry::Full(_) => None,
+        }
+    }
+
     /// Replaces the value of a subkey, and adds its dot to the slot's clock. Returns `false`, and
     /// changes nothing, unless the subkey has nothing, or only one value that the write `replaces`.
     pub fn try_stage_subkey(
