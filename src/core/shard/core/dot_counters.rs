@@ -8,13 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ring::{SLOTS, Slot};
 
+const WORD_BITS: u16 = u64::BITS as u16;
+
 /// One counter for each slot. Every write looks one up, so they are kept in a flat array.
 #[derive(Debug)]
 pub(in crate::shard) struct DotCounters {
     last: Box<[u64]>,
-    /// The slots whose clock may lack a minted dot. Each new view checks for gaps, and a scan of
-    /// all clocks would hold up requests for milliseconds.
-    maybe_gaps: BTreeSet<Slot>,
+    /// One bit for each slot whose clock may lack a minted dot. Each new view checks for gaps, and a
+    /// scan of all clocks would hold up requests for milliseconds.
+    maybe_gaps: Box<[u64]>,
     /// The slots in which, since the last check for gaps, this node has discarded data that may be
     /// on no replica.
     discarded: BTreeSet<Slot>,
@@ -23,7 +25,8 @@ pub(in crate::shard) struct DotCounters {
 impl Default for DotCounters {
     fn default() -> Self {
         let last = vec![0; usize::from(SLOTS)].into();
-        DotCounters { last, maybe_gaps: BTreeSet::new(), discarded: BTreeSet::new() }
+        let maybe_gaps = vec![0; usize::from(SLOTS / WORD_BITS)].into();
+        DotCounters { last, maybe_gaps, discarded: BTreeSet::new() }
     }
 }
 
@@ -51,7 +54,7 @@ impl DotCounters {
 
     /// Records that the clock of a slot may lack dots that were minted here.
     pub(in crate::shard) fn mark_possible_gap(&mut self, slot: Slot) {
-        self.maybe_gaps.insert(slot);
+        self.maybe_gaps[usize::from(slot.number() / WORD_BITS)] |= 1 << (slot.number() % WORD_BITS);
     }
 
     /// Records that data of a slot was discarded although it may be on no replica.
@@ -66,9 +69,16 @@ impl DotCounters {
 
     /// Returns the slots whose clocks lack a minted dot. `base` gives the counter up to which a
     /// slot's clock has no gap.
-    pub(in crate::shard) fn gaps(&mut self, base: impl Fn(Slot) -> u64) -> &BTreeSet<Slot> {
-        self.maybe_gaps.retain(|slot| self.last[usize::from(slot.number())] > base(*slot));
-        &self.maybe_gaps
+    pub(in crate::shard) fn gaps(&mut self, base: impl Fn(Slot) -> u64) -> Vec<Slot> {
+        let mut gaps = Vec::new();
+        for (word, bits) in (0..).zip(&mut self.maybe_gaps).filter(|(_, bits)| **bits != 0) {
+            let marked = std::mem::take(bits);
+            let numbers = (0..WORD_BITS).filter(|bit| marked >> bit & 1 == 1);
+            gaps.extend(numbers.filter_map(|bit| Slot::new(word * WORD_BITS + bit)));
+        }
+        gaps.retain(|slot| self.last(*slot) > base(*slot));
+        gaps.iter().for_each(|slot| self.mark_possible_gap(*slot));
+        gaps
     }
 
     /// The slots in which dots were minted, each with its last counter.
@@ -83,7 +93,8 @@ mod tests {
 
     #[test]
     fn only_slots_with_a_possible_gap_are_checked_until_it_closes() {
-        let [whole, lacking, sure] = [1, 2, 3].map(|number| Slot::new(number).expect("a slot"));
+        let [whole, lacking, sure] =
+            [1, 64, SLOTS - 1].map(|number| Slot::new(number).expect("a slot"));
         let mut counters = DotCounters::of([(whole, 5), (lacking, 6)].into());
         counters.increment(sure);
         let up_to = |base: u64, allowed: Vec<Slot>| {
@@ -92,9 +103,9 @@ mod tests {
                 base
             }
         };
-        assert_eq!(counters.gaps(up_to(5, vec![whole, lacking])), &[lacking].into());
+        assert_eq!(counters.gaps(up_to(5, vec![whole, lacking])), [lacking]);
         assert!(counters.gaps(up_to(6, vec![lacking])).is_empty());
         counters.mark_possible_gap(sure);
-        assert_eq!(counters.gaps(up_to(0, vec![sure])), &[sure].into());
+        assert_eq!(counters.gaps(up_to(0, vec![sure])), [sure]);
     }
 }

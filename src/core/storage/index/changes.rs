@@ -51,6 +51,9 @@ impl Index {
 
     fn log_deletes(&mut self, slot: Slot, key: &[u8], deletes: &[Dot]) {
         let recorded = self.recording;
+        if self.slot_mut(slot).deletes.is_empty() {
+            self.with_deletes.insert(slot);
+        }
         for dot in deletes {
             let logged = LoggedDelete { recorded, key: PackedKey::new(key) };
             self.space.add_live(logged.bytes());
@@ -60,7 +63,6 @@ impl Index {
                 None => self.delete_count += 1,
             }
         }
-        self.with_deletes.insert(slot);
     }
 
     /// Like [`Index::put_entry`], for an entry that needs no more than replacing.
