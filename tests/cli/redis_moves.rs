@@ -323,15 +323,46 @@ fn large_elements_in_the_middle_of_a_list_are_not_asked_for_together() {
         source.ask("CONFIG RESETSTAT\n");
         let dry_run = run(&["import", &source.url(), "--dry-run", "-b", "serial:b", "-o", "json"]);
         let report = dry_run.with(0).json();
-        let statistics = source.ask("INFO commandstats\n");
-        let calls = statistics.split("cmdstat_lrange:calls=").nth(1).expect("it was called");
-        let calls = calls.split(',').next().and_then(|it| it.parse::<u32>().ok());
-        (calls.expect("a number"), report["disk_bytes"].as_u64())
+        (calls_of(&source, "lrange"), report["disk_bytes"].as_u64())
     };
     let (measured, bytes) = pages();
     assert!(measured < 600 && bytes > Some(8_000_000), "{measured} calls, {bytes:?} bytes");
     source.ask("ACL SETUSER default -@scripting\n");
     assert_eq!(pages(), (6001, bytes));
+}
+
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn rare_large_members_of_a_hash_are_not_asked_for_together() {
+    // A page of 256 fields would have about 7 MB. One bucket of Redis's table must still fit.
+    let source = Redis::start(&["--client-output-buffer-limit", "normal 4mb 0 0"]);
+    let fill = "for at = 1, 3000 do \
+        redis.call('HSET', 'hash', at, at % 15 == 0 and ('x'):rep(4e5) or at) \
+        redis.call('SADD', 'set', ('x'):rep(500) .. at) \
+        redis.call('ZADD', 'ranks', at, ('x'):rep(500) .. at) end";
+    source.ask(&format!("EVAL \"{fill}\" 0\n"));
+    let dry_run = || {
+        source.ask("CONFIG RESETSTAT\n");
+        run(&["import", &source.url(), "--dry-run", "-o", "json"]).with(0)
+    };
+    let measured = dry_run();
+    let bytes = measured.json()["disk_bytes"].as_u64();
+    assert!(bytes > Some(83_000_000) && !measured.err.contains("scripts"), "{bytes:?}");
+    for scan in ["hscan", "sscan", "zscan"] {
+        assert!(calls_of(&source, scan) < 1000, "{scan}");
+    }
+    source.ask("ACL SETUSER default -@scripting\n");
+    let unmeasured = dry_run();
+    assert!(unmeasured.err.contains("refuses scripts"), "{}", unmeasured.err);
+    assert_eq!(unmeasured.json()["disk_bytes"].as_u64(), bytes);
+    assert!(calls_of(&source, "hscan") > 1000);
+}
+
+/// How often a server has run a command, also in scripts.
+fn calls_of(server: &Redis, command: &str) -> u32 {
+    let statistics = server.ask("INFO commandstats\n");
+    let calls = statistics.split(&format!("cmdstat_{command}:calls=")).nth(1);
+    calls.and_then(|it| it.split(',').next()?.parse().ok()).expect("it was called")
 }
 
 #[test]

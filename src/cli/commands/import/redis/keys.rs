@@ -12,7 +12,7 @@ use std::io;
 use async_channel::{Receiver, Sender};
 use bytes::Bytes;
 
-use super::paging::{ASKED_BYTES_MAX, ListMeasurer, Paging};
+use super::paging::{ASKED_BYTES_MAX, PageMeasurer, Paging};
 use super::server::{Server, Words};
 use crate::cli::bulk::{InFlightBudget, Permit};
 use crate::cli::expiry::now_ms;
@@ -107,7 +107,7 @@ pub(super) struct KeyReader<'a> {
     /// replaces anything.
     pub(super) checks_first: bool,
     pub(super) budget: &'a InFlightBudget,
-    pub(super) lists: ListMeasurer,
+    pub(super) pages: PageMeasurer,
     /// Takes what is found. It fails when the command has stopped.
     pub(super) emit: &'a mut dyn FnMut(Found) -> io::Result<()>,
 }
@@ -231,7 +231,7 @@ impl KeyReader<'_> {
         Ok(measured)
     }
 
-    /// Asks for the memory that collections take, by which their pages are sized.
+    /// Asks for the memory that collections take. The pages of a small one need not be measured.
     fn plan_pages(&mut self, headers: Vec<Header>) -> io::Result<Vec<(Header, Paging)>> {
         let is_string = |header: &Header| header.kind == Kind::Typed(DataType::String);
         let commands = Vec::from_iter(headers.iter().filter(|it| !is_string(it)).map(|it| {
@@ -240,11 +240,8 @@ impl KeyReader<'_> {
         let mut replies = self.server.ask_all(&commands)?.into_iter();
         let planned = headers.into_iter().map(|header| {
             let paging = match is_string(&header) {
-                true => Paging::new(1, Some(header.size)),
-                false => {
-                    let bytes = replies.next().and_then(|it| u64::try_from(it.number()?).ok());
-                    Paging::new(header.size, bytes)
-                }
+                true => Paging::new(Some(header.size)),
+                false => Paging::new(replies.next().and_then(|it| it.number()?.try_into().ok())),
             };
             (header, paging)
         });
@@ -329,9 +326,7 @@ impl KeyReader<'_> {
         header: &Header,
         paging: &mut Paging,
     ) -> io::Result<Result<Page, String>> {
-        if header.kind == Kind::List {
-            self.lists.shorten(self.server, header.key.key(), paging)?;
-        }
+        self.pages.fit(self.server, words(header.kind.commands()[1], header.key.key()), paging)?;
         let reply = self.server.ask_all(&[page_command(header, paging)])?.remove(0);
         self.page(header, paging, &reply)
     }
@@ -366,7 +361,7 @@ impl KeyReader<'_> {
                 Err("its fields have TTLs, and Ringdove has one for a whole key".to_owned()),
             );
         }
-        paging.advance(next, members.iter().map(|it| member_bytes(it) as u64));
+        paging.cursor = next;
         Ok(Ok(Page { members, is_last: next == 0, ..Page::default() }))
     }
 

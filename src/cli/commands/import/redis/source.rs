@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::keys::{Found, KeyReader};
-use super::paging::ListMeasurer;
+use super::paging::PageMeasurer;
 use super::server::{Location, Server, is_wrong_name};
 use super::server_facts::Database;
 use crate::cli::bulk::InFlightBudget;
@@ -17,9 +17,11 @@ use crate::resp::{RedisAddress, SourceReply, bucket_of_database};
 pub(super) struct Source {
     /// Each server, with those of its databases that are imported.
     servers: Vec<(Server, BTreeMap<i64, Database>)>,
+    /// The measurer of each server.
+    measurers: Vec<PageMeasurer>,
     /// The bucket of each of these databases.
     pub(super) buckets: BTreeMap<i64, String>,
-    /// Why its keys may be outdated.
+    /// Why its keys may be outdated, or are slow to read.
     pub(super) warnings: Vec<String>,
 }
 
@@ -63,11 +65,15 @@ impl Source {
     pub(super) fn open(address: &RedisAddress, bucket: Option<&str>) -> Result<Self, CliError> {
         let named = Location { address: address.clone(), other_names: Vec::new() };
         let mut servers = Vec::new();
+        let mut measurers = Vec::new();
         let mut warnings = Vec::new();
         for location in servers_behind(&named).map_err(|error| failed(&named, &error))? {
             let opened = Server::connect(&location).and_then(|mut server| {
                 warnings.extend(server.check_replication()?);
                 let databases = databases_of(&mut server)?;
+                let measurer = PageMeasurer::of(&mut server)?;
+                warnings.extend(measurer.warning(&server));
+                measurers.push(measurer);
                 Ok((server, databases))
             });
             servers.push(opened.map_err(|error| failed(&location, &error))?);
@@ -93,7 +99,7 @@ impl Source {
             )),
         };
         let buckets = numbers.into_iter().map(bucket_of).collect::<Result<_, _>>()?;
-        Ok(Source { servers, buckets, warnings })
+        Ok(Source { servers, measurers, buckets, warnings })
     }
 
     /// Fails if keys would be copied onto themselves in this cluster. A Redis client reads only one of a
@@ -151,7 +157,7 @@ impl Source {
         mut emit: impl FnMut(i64, Found) -> bool,
     ) -> Result<(), CliError> {
         let budget = InFlightBudget::default();
-        for (server, databases) in &mut self.servers {
+        for ((server, databases), &measurer) in self.servers.iter_mut().zip(&self.measurers) {
             for (&number, database) in databases.iter() {
                 let read = server.select(number).and_then(|()| {
                     let reader = KeyReader {
@@ -160,7 +166,7 @@ impl Source {
                         has_field_ttls: database.has_field_ttls,
                         checks_first,
                         budget: &budget,
-                        lists: ListMeasurer::new(),
+                        pages: measurer,
                         emit: &mut |found| match emit(number, found) {
                             true => Ok(()),
                             false => Err(io::Error::other("the command has stopped")),
