@@ -358,6 +358,23 @@ fn rare_large_members_of_a_hash_are_not_asked_for_together() {
     assert!(calls_of(&source, "hscan") > 1000);
 }
 
+#[test]
+#[ignore = "needs redis-server and redis-cli"]
+fn a_compressed_list_is_not_taken_for_a_small_one() {
+    let limit = ["--client-output-buffer-limit", "normal 3mb 0 0"];
+    let source = Redis::start(&[&limit[..], &["--list-compress-depth", "1"]].concat());
+    let fill = "for at = 1, 42 do \
+        redis.call('RPUSH', 'list', at > 1 and at < 42 and ('x'):rep(5e5) or at) end";
+    source.ask(&format!("EVAL \"{fill}\" 0\n"));
+    let dry_run = || run(&["import", &source.url(), "--dry-run", "-b", "serial:b", "-o", "json"]);
+    assert!(dry_run().with(0).json()["disk_bytes"].as_u64() > Some(20_000_000));
+
+    // No page can be smaller than one element.
+    source.ask("CONFIG SET client-output-buffer-limit \"normal 100kb 0 0\"\n");
+    let error = dry_run().with(1).err;
+    assert!(error.contains("LRANGE list") && error.contains("output-buffer-limit"), "{error}");
+}
+
 /// How often a server has run a command, also in scripts.
 fn calls_of(server: &Redis, command: &str) -> u32 {
     let statistics = server.ask("INFO commandstats\n");

@@ -475,4 +475,6 @@ fn an_import_from_the_cluster_itself_is_refused() {
     assert!(peer.typed(&import).with(2).err.contains("is this cluster itself"));
     peer.typed(&format!("{import} --bucket copy")).with(0);
     peer.typed("get cart").with(4);
+    let of_all = peer.typed(&format!("import redis://{} --dry-run", peer.addr)).with(0);
+    assert!(of_all.err.contains("only its buckets that are Redis databases"), "{}", of_all.err);
 }

@@ -25,6 +25,8 @@ use crate::wire::Member;
 const SCAN_COUNT: u64 = 500;
 /// The most members that the server looks at to tell the size of a collection. It serves nobody meanwhile.
 const SAMPLES_MAX: &str = "65536";
+/// A server may keep a list compressed with LZF, which stores up to 264 bytes in 3.
+const LIST_COMPRESSION_MAX: u64 = 88;
 
 /// A type of Redis that Ringdove has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -241,7 +243,11 @@ impl KeyReader<'_> {
         let planned = headers.into_iter().map(|header| {
             let paging = match is_string(&header) {
                 true => Paging::new(Some(header.size)),
-                false => Paging::new(replies.next().and_then(|it| it.number()?.try_into().ok())),
+                false => {
+                    let memory = replies.next().and_then(|it| u64::try_from(it.number()?).ok());
+                    let factor = if header.kind == Kind::List { LIST_COMPRESSION_MAX } else { 1 };
+                    Paging::new(memory.map(|it| it.saturating_mul(factor)))
+                }
             };
             (header, paging)
         });
@@ -262,7 +268,14 @@ impl KeyReader<'_> {
         self.read_group(group)
     }
 
-    fn read_group(&mut self, group: Vec<(Header, Paging)>) -> io::Result<()> {
+    fn read_group(&mut self, mut group: Vec<(Header, Paging)>) -> io::Result<()> {
+        // A collection that may be large is alone in its group. If it turns out small, one page has
+        // all of it, so that no write can come in between.
+        if let [(header, paging)] = &mut group[..]
+            && header.kind != Kind::Typed(DataType::String)
+        {
+            self.fit_page(header, paging)?;
+        }
         let commands = Vec::from_iter(group.iter().map(|(it, paging)| page_command(it, paging)));
         let replies = self.server.ask_all(&commands)?;
         for ((header, mut paging), reply) in group.into_iter().zip(replies) {
@@ -326,9 +339,13 @@ impl KeyReader<'_> {
         header: &Header,
         paging: &mut Paging,
     ) -> io::Result<Result<Page, String>> {
-        self.pages.fit(self.server, words(header.kind.commands()[1], header.key.key()), paging)?;
+        self.fit_page(header, paging)?;
         let reply = self.server.ask_all(&[page_command(header, paging)])?.remove(0);
         self.page(header, paging, &reply)
+    }
+
+    fn fit_page(&mut self, header: &Header, paging: &mut Paging) -> io::Result<()> {
+        self.pages.fit(self.server, words(header.kind.commands()[1], header.key.key()), paging)
     }
 
     /// Waits until the workers have room for a page.

@@ -69,7 +69,7 @@ impl PageMeasurer {
     pub(super) fn warning(&self, server: &Server) -> Option<String> {
         self.eval.is_none().then(|| {
             format!(
-                "the source at {} refuses scripts, so a collection of more than 1 MiB is read one member \
+                "the source at {} refuses scripts, so large collections are read one member \
                  at a time, which is slow; to avoid that, give the user +eval_ro, or before Redis 7 +eval",
                 server.location.address
             )
@@ -103,12 +103,12 @@ pub(super) struct Paging {
     pub(super) cursor: u64,
     /// How many members are asked for.
     pub(super) count: u64,
-    /// The memory that the key takes in the server, if it tells that.
+    /// The most bytes that the key can have, if the server tells its size.
     bytes: Option<u64>,
 }
 
 impl Paging {
-    /// The first page of a key that takes this much memory.
+    /// The first page of a key that has at most this many bytes.
     pub(super) fn new(bytes: Option<u64>) -> Self {
         let single = Paging { cursor: 0, count: 1, bytes };
         if single.is_small() { Paging { count: PAGE_MEMBERS_MAX, ..single } } else { single }

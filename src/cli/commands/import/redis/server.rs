@@ -60,14 +60,28 @@ impl Server {
         commands: &[Vec<A>],
     ) -> io::Result<Vec<SourceReply>> {
         let mut replies = exchange(&mut self.stream, commands);
+        let mut is_reachable = false;
         for pause in RECONNECT_PAUSES {
             if !replies.as_ref().is_err_and(is_disconnected) {
-                break;
+                return replies;
             }
             std::thread::sleep(pause);
-            replies = self.reconnect().and_then(|()| exchange(&mut self.stream, commands));
+            let reconnected = self.reconnect();
+            is_reachable = reconnected.is_ok();
+            replies = reconnected.and_then(|()| exchange(&mut self.stream, commands));
         }
-        replies
+        match replies {
+            Err(error) if is_reachable && is_disconnected(&error) => {
+                let words = commands[0].iter().take(2).map(|it| it.as_ref().escape_ascii());
+                let first = Vec::from_iter(words.map(|it| format!("{:.200}", it.to_string())));
+                let others = if commands.len() > 1 { " and further commands" } else { "" };
+                let first = first.join(" ");
+                Err(io::Error::other(format!(
+                    "it drops each connection that sends {first}{others}"
+                )))
+            }
+            replies => replies,
+        }
     }
 
     fn reconnect(&mut self) -> io::Result<()> {

@@ -21,12 +21,19 @@ pub(super) struct Source {
     measurers: Vec<PageMeasurer>,
     /// The bucket of each of these databases.
     pub(super) buckets: BTreeMap<i64, String>,
-    /// Why its keys may be outdated, or are slow to read.
+    /// Why its keys may be outdated, incomplete or slow to read.
     pub(super) warnings: Vec<String>,
 }
 
+const ONLY_DATABASES: &str = "the source is a Ringdove cluster, and only its buckets that are Redis \
+     databases are read; `ringdove export` has all buckets, with their siblings";
+
 /// Words of an error, and the advice for it. The first that matches counts.
-const ADVICE: [(&str, &str); 14] = [
+const ADVICE: [(&str, &str); 15] = [
+    (
+        "drops each connection",
+        "a reply may exceed the source's client-output-buffer-limit for normal clients; raise that",
+    ),
     (
         "CaUsedAsEndEntity",
         "give the server a certificate that is not that of an authority: basicConstraints=CA:FALSE",
@@ -74,10 +81,14 @@ impl Source {
                 let measurer = PageMeasurer::of(&mut server)?;
                 warnings.extend(measurer.warning(&server));
                 measurers.push(measurer);
+                if address.database.is_none() && server.ringdove_cluster()?.is_some() {
+                    warnings.push(ONLY_DATABASES.to_owned());
+                }
                 Ok((server, databases))
             });
             servers.push(opened.map_err(|error| failed(&location, &error))?);
         }
+        warnings.dedup();
         // A proxy may tell of no database although it has keys.
         if servers.iter().all(|(_, databases)| databases.is_empty()) {
             servers.iter_mut().for_each(|it| it.1 = [(0, Database::default())].into());
