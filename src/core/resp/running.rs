@@ -188,6 +188,13 @@ impl Running {
     fn with_advice(&self, reply: Reply, settings: &Settings) -> Reply {
         let Some(refusal) = &self.refusal else { return reply };
         let error = match reply {
+            // The command has gone on in another way after the refusal, and has met an error of its own.
+            Reply::Error(ref error)
+                if matches!(reply.error_code(), Some("WRONGTYPE" | "ERR"))
+                    && !error.contains("NOREPLICAS") =>
+            {
+                return reply;
+            }
             Reply::Error(ref error) => error,
             Reply::Several(replies) => {
                 let advise = |reply: Reply| match reply.error_code() {
@@ -244,4 +251,21 @@ fn drop_values(answer: &mut Response) {
     // Copy the context, because it may share the frame that brought the values and would keep it in
     // memory.
     got.context = Bytes::copy_from_slice(&got.context);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_error_that_comes_from_a_refusal_gets_advice_on_outages() {
+        let refusal = FailureReason::TooFewAnswers { answered: 1, needed: 2, catching_up: 0 };
+        let running = Running { refusal: Some(Box::new(refusal)), ..Running::default() };
+        let has_advice = |error: &str| {
+            let reply = Reply::Error(error.to_owned());
+            running.with_advice(reply.clone(), &Settings::new(1, 1)) != reply
+        };
+        let errors = ["NOREPLICAS too few", "WRONGTYPE a hash", "ERR invalid expire time"];
+        assert_eq!(errors.map(has_advice), [true, false, false]);
+    }
 }
