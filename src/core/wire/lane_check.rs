@@ -25,8 +25,9 @@ impl LaneCheck {
 
     /// The check with this number.
     pub fn new(number: u64) -> Self {
-        let name = format!("{number:-<KEY_BYTES$}");
-        let key = Key::new(DEFAULT_BUCKET, name.as_bytes()).expect("it is below the limit");
+        let mut name = number.to_string().into_bytes();
+        name.resize(KEY_BYTES, b'-');
+        let key = Key::new(DEFAULT_BUCKET, &name).expect("it is below the limit");
         LaneCheck { token: Token::of(&key), key }
     }
 

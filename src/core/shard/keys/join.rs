@@ -30,7 +30,11 @@ impl PageDraft {
             copies.entry(copy.slot).or_default().push(copy);
         }
         let mut keys = Vec::new();
-        copies.values().for_each(|copies| add_live(copies, through, self.began_ms, &mut keys));
+        for copies in copies.values_mut() {
+            // Replicas mostly agree, and a copy joined with itself is that copy.
+            copies.dedup();
+            add_live(copies, through, self.began_ms, &mut keys);
+        }
         let mut parts: BTreeMap<MemberNumber, Vec<&ReplicaList>> = BTreeMap::new();
         self.parts.iter().for_each(|part| parts.entry(part.member).or_default().push(part));
         // Within a partition and a class, slots differ only if a replica says that it does not
