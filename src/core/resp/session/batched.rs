@@ -30,10 +30,18 @@ pub(super) struct Backoff {
     to_skip: u16,
     /// How many are after the next one that is declined. It doubles until a command is served.
     next: u16,
+    /// The number of the first command that has begun after the last one was declined.
+    counts_from: u64,
 }
 
 impl Backoff {
-    fn on_declined(&mut self) {
+    /// Notes that the command with this number was declined. `next_number` is that of the next new one.
+    fn on_declined(&mut self, number: u64, next_number: u64) {
+        // The commands in flight count as one, because one late replica declines them all.
+        if number < self.counts_from {
+            return;
+        }
+        self.counts_from = next_number;
         self.to_skip = self.next;
         self.next = (self.next * 2).clamp(1, SKIPPED_MAX);
     }
@@ -119,7 +127,7 @@ impl Session {
                 (None, &error[..])
             }
             BatchedReply::Declined => {
-                self.backoff.on_declined();
+                self.backoff.on_declined(number, self.first + self.commands.len() as u64);
                 let queued = &mut self.commands[at];
                 queued.stage = Stage::Queued(arguments(), 0);
                 queued.keys = vec![lock];

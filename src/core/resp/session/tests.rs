@@ -235,6 +235,26 @@ fn the_time_of_a_declined_command_counts_from_the_start_of_its_batch() {
 }
 
 #[test]
+fn a_connection_leaves_the_batches_only_if_it_is_declined_again_and_again() {
+    let mut model = Model::new();
+    // Declines a pipeline of 16 reads, and returns how many of them have skipped the batch.
+    let mut skipped_of_pipeline = || {
+        let Model { session, in_flight, out, .. } = &mut model;
+        let mut batch = wire::CommandBatchBuilder::default();
+        let get = Batchable::of(b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n").expect("it qualifies");
+        batch.push(Token(0), get.access, |out| session.put_batched(&get, out));
+        let batch = batch.finish();
+        let numbers = Vec::from_iter((0..16).filter_map(|_| session.begin_batched(&get, 0)));
+        for number in &numbers {
+            let declined = wire::BatchedReply::Declined;
+            session.end_batched((*number, batch.at(0)), declined, in_flight, out);
+        }
+        16 - numbers.len()
+    };
+    assert_eq!([(); 7].map(|()| skipped_of_pipeline()), [0, 0, 1, 2, 4, 8, 16]);
+}
+
+#[test]
 fn a_reply_waits_only_for_commands_that_have_arrived_with_its_own() {
     // Each command with the time of its arrival. The first one is answered.
     let is_deferred = |commands: &[(&str, u64)]| {
