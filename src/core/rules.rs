@@ -493,11 +493,13 @@ pub enum Rule {
     ConfirmAfterArrival,
     /// The confirmation that the removal of a value relies on begins after the value's deadline.
     ConfirmAfterDeadline,
+    /// A forwarded command skips its confirmation only if its sender has the same clock.
+    SenderHasNoMore,
 }
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 221] = [
+    pub const ALL: [Rule; 222] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -719,6 +721,7 @@ impl Rule {
         Rule::HandBack,
         Rule::ConfirmAfterArrival,
         Rule::ConfirmAfterDeadline,
+        Rule::SenderHasNoMore,
     ];
 }
 

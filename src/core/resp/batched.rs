@@ -231,6 +231,9 @@ impl Runner {
         if call.command.needs_exclusion() {
             return None;
         }
+        commands.is_read_and_write =
+            matches!(call.command, Command::Expire { .. } | Command::Get { .. })
+                && call.command.writes();
         // The call lends its command, which saves a copy.
         commands.commands.push(std::mem::replace(&mut call.command, Command::Describe));
         results.clear();

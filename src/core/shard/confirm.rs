@@ -5,6 +5,9 @@
 //! replicas or on this one. So if the local clock covers theirs, the local copy has every such write,
 //! and reading it is as good as a read at quorum.
 //!
+//! A replica that forwards an update sends its own fingerprint along. If that equals the coordinator's, and
+//! the two are a quorum, nobody else is asked about the slot.
+//!
 //! A confirmation repairs nothing and asks nobody twice. What it cannot confirm is left to an ordinary
 //! read, which then asks a replica that was late last. That is the hedged read.
 //!
@@ -15,6 +18,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::core::Core;
+use super::core::replica_table::OtherReplicas;
 use super::core::unsynced::DeferredAnswer;
 use super::in_flight::continuations::Ready;
 use super::in_flight::verdict::Verdict;
@@ -23,7 +27,7 @@ use super::replies::Head;
 use crate::ring::{Epoch, MemberNumber, SLOTS, Slot};
 use crate::rules::{Rule, holds};
 use crate::storage::Disk;
-use crate::wire::{BatchedMessage, Clocks, Confirm, Decline, Level, PeerMessage};
+use crate::wire::{BatchedCommand, BatchedMessage, Clocks, Confirm, Decline, Level, PeerMessage};
 
 /// What a confirmation is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -241,6 +245,29 @@ fn conclude<D: Disk>(core: &mut Core<D>, id: u64, confirmation: Confirmation) {
         verdict.exclude_all();
     }
     core.ready.push_back(Ready::Confirmed(id, Box::new(verdict.sorted())));
+}
+
+/// The fingerprint that this node sends along with a command for a slot, if it counts as a replica.
+#[inline]
+pub(super) fn own_answer<D: Disk>(core: &Core<D>, slot: Slot) -> Option<u64> {
+    let counts = core.replicas.others(slot).is_some() && !core.is_recovering();
+    counts.then(|| core.store.clock_fingerprint(slot))
+}
+
+/// Whether the member that has forwarded a command under the ring of this epoch has confirmed its slot.
+#[inline]
+pub(super) fn is_confirmed_by_sender<D: Disk>(
+    core: &Core<D>,
+    from: MemberNumber,
+    epoch: Epoch,
+    command: &BatchedCommand<'_>,
+) -> bool {
+    let Some(fingerprint) = command.fingerprint else { return false };
+    let slot = command.token.slot();
+    let is_quorum = |it: &OtherReplicas| it.counts(from) && Level::Quorum.needed(it.copies()) <= 2;
+    epoch == core.epoch()
+        && core.replicas.others(slot).is_some_and(is_quorum)
+        && (fingerprint == core.store.clock_fingerprint(slot) || !holds(Rule::SenderHasNoMore))
 }
 
 /// Answers another replica's question.

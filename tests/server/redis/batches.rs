@@ -24,11 +24,15 @@ fn few_commands_of_an_ordinary_load_fall_back_to_requests() {
         "GET s#",
         "GET missing#",
         "TTL s#",
+        "EXPIRE s# 200",
+        "GETEX s# EX 300",
         "HSET h# f v",
         "HGET h# f",
         "HGETALL h#",
         "INCR c#",
         "GET c#",
+        "PEXPIRE c# 200000",
+        "EXPIRE missing# 200",
         "SADD m# a b",
         "ZADD z# 1 a",
         "ZRANGE z# 0 -1",
@@ -149,6 +153,15 @@ fn generated(rng: &mut StdRng, count: usize) -> Vec<String> {
         "DEL K",
         "DEL K",
         "EXPIRE K 1000",
+        "EXPIRE K 2000 XX",
+        "EXPIRE K 0",
+        "PEXPIREAT K 1",
+        "EXPIRE K x",
+        "GETEX K",
+        "GETEX K EX 1000",
+        "GETEX K PERSIST",
+        "GETEX K PXAT 1",
+        "GETEX K EX 0",
         "PERSIST K",
     ];
     let command = |_| {
@@ -225,4 +238,22 @@ fn a_reply_that_is_too_long_for_a_batch_keeps_its_place() {
         redis.pipeline(&["GET large", "GET small", "HGET hash f", "SET large v", "GET large"]);
     let [large, small] = [&large[..], "v"].map(Reply::bulk);
     assert_eq!(replies, [large.clone(), small.clone(), large, Reply::Simple("OK".into()), small]);
+}
+
+#[test]
+fn a_change_of_a_ttl_that_is_too_large_for_a_batch_is_declined_before_it_writes() {
+    let cluster = Cluster::start(&[2, 1, 1]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    let members = String::from_iter((0..3000).map(|it| format!(" {it}")));
+    redis.pipeline(&[format!("SADD set{members}")]);
+    // These lie around the longest reply of a batch.
+    for bytes in [16_000, 32_700, 32_760, 32_768, 100_000] {
+        let value = "x".repeat(bytes);
+        redis.pipeline(&[format!("SET large {value}")]);
+        assert_eq!(
+            Redis::to(cluster.addrs[0]).pipeline(&["GETEX large EX 900"]),
+            [Reply::bulk(&value)]
+        );
+    }
+    assert_eq!(redis.pipeline(&["EXPIRE set 0", "SCARD set"]), [1, 0].map(Reply::Number));
 }

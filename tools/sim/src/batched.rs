@@ -21,12 +21,14 @@ pub(crate) fn access_of(request: &Request) -> Option<KeyAccess> {
     let is_plain = keyed.level == Level::Quorum
         && keyed.options.with_routed(false) == Options::NONE
         && !keyed.key.is_serial();
+    let is_set = |it: &Command| matches!(it, Command::Set { .. });
     let access = match request {
         Request::Get(read) => read.get.floor.is_empty().then_some(KeyAccess::Read),
         Request::Put(write) => (write.put.basis == Basis::Overwrite && !write.put.again)
             .then_some(KeyAccess::Overwrite),
         Request::Operation(operation) => match &operation.action {
-            Action::Commands(it) if it.read != Level::Quorum || it.is_read_and_write => None,
+            Action::Commands(it) if it.read != Level::Quorum => None,
+            Action::Commands(it) if it.is_read_and_write && it.commands.iter().any(is_set) => None,
             Action::Commands(it) if it.commands.iter().any(Command::needs_exclusion) => None,
             Action::Commands(it) if it.writes() => Some(KeyAccess::Update),
             Action::Commands(_) => Some(KeyAccess::Read),

@@ -155,7 +155,10 @@ impl Command {
         }
         match self.kind {
             Kind::Reads => Some(KeyAccess::Read),
-            Kind::Deletes => Some(KeyAccess::Update),
+            Kind::Deletes | Kind::Renews => Some(KeyAccess::Update),
+            Kind::Changes if self.name == "GETEX" => {
+                Some(if count == 2 { KeyAccess::Read } else { KeyAccess::Update })
+            }
             // With two more strings `SET` nearly always has a TTL, and otherwise a condition.
             Kind::Writes if self.name == "SET" => {
                 matches!(count, 3 | 5).then_some(KeyAccess::Overwrite)

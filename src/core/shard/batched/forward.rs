@@ -12,6 +12,7 @@ use std::time::Duration;
 use super::Batches;
 use super::replies::Source;
 use crate::ring::{MemberNumber, Scope, Slot, Token};
+use crate::shard::confirm::own_answer;
 use crate::shard::core::Core;
 use crate::shard::event::Origin;
 use crate::shard::flow_control::slow_peers::PROBE_INTERVAL;
@@ -19,8 +20,8 @@ use crate::shard::forward::{Preference, can_coordinate};
 use crate::shard::replies::Head;
 use crate::storage::Disk;
 use crate::wire::{
-    BatchedCommand, BatchedMessage, BatchedReply, CommandBatchBuilder, Confirm, Level, Options,
-    ReplyBatch, ReplyBatchBuilder,
+    BatchedCommand, BatchedMessage, BatchedReply, CommandBatchBuilder, Confirm, KeyAccess, Level,
+    Options, ReplyBatch, ReplyBatchBuilder,
 };
 
 /// Where a command runs.
@@ -116,7 +117,10 @@ impl Outgoing {
             self.0.len() - 1
         });
         let part = &mut self.0[at];
-        part.commands.push(command.token, command.access, |it| it.extend_from_slice(command.body));
+        // The coordinator would ask a replica for this first, and so saves a round trip.
+        let fingerprint =
+            (command.access == KeyAccess::Update).then(|| own_answer(core, slot)).flatten();
+        part.commands.push_forwarded(command, fingerprint);
         part.indexes.push(Some(index));
     }
 }
@@ -215,8 +219,11 @@ impl Batches {
             core.slow_peers.mark_late(&BTreeSet::from([batch.member]));
             return self.end_forwarded(core, id, batch);
         }
-        // Until the member sends anything, no further write risks an unknown outcome there.
-        if core.slow_peers.begin_probe(batch.member, now) {
+        // After a probe, no further write risks an unknown outcome there until the member sends anything.
+        // They go on as requests, which cost more, so a member that is only busy must not be probed.
+        core.slow_peers.on_request_sent(batch.member, now);
+        let is_quiet = core.slow_peers.is_quiet(batch.member, now);
+        if is_quiet && core.slow_peers.begin_probe(batch.member, now) {
             let head = Head::slot(batch.slot, core.ids.draw());
             core.send(batch.member, head, BatchedMessage::Confirm(Confirm::default()));
         }

@@ -24,7 +24,7 @@ mod replies;
 use std::time::Duration;
 
 use super::Shard;
-use super::confirm::{Reason, on_confirm};
+use super::confirm::{Reason, is_confirmed_by_sender, on_confirm};
 use super::event::BatchOrigin;
 use super::in_flight::continuations::WriteEnd;
 use super::in_flight::verdict::Verdict;
@@ -146,6 +146,7 @@ impl<D: Disk> Shard<D> {
             && self.batches.runner.is_some()
             && self.has_room_for(batch.count().into(), batch.as_bytes().len());
         let mut to_confirm = Vec::with_capacity(batch.count().into());
+        let mut slots = Vec::with_capacity(batch.count().into());
         let mut overwrites = Vec::new();
         let mut outgoing = Outgoing::default();
         let mut replies = ReplyBatchBuilder::default();
@@ -156,7 +157,14 @@ impl<D: Disk> Shard<D> {
                 (Some(Place::Here), KeyAccess::Overwrite) => {
                     overwrites.push(Listed::of(&command, index));
                 }
-                (Some(Place::Here), _) => to_confirm.push(Listed::of(&command, index)),
+                (Some(Place::Here), _) => {
+                    to_confirm.push(Listed::of(&command, index));
+                    if !matches!(source, Source::Member(from, head)
+                        if is_confirmed_by_sender(&self.core, from, head.epoch, &command))
+                    {
+                        slots.push(command.token.slot());
+                    }
+                }
                 (Some(Place::At(member)), _) => outgoing.add(&self.core, member, index, &command),
                 (None, _) => {
                     self.core.metrics.batched_declined += 1;
@@ -169,8 +177,7 @@ impl<D: Disk> Shard<D> {
         if !to_confirm.is_empty() {
             self.batches.in_flight += to_confirm.len();
             let reason = Reason::Commands { in_flight: self.batches.in_flight };
-            let slots = to_confirm.iter().map(|it| it.key.token.slot());
-            let id = self.confirmations.begin(&mut self.core, reason, slots);
+            let id = self.confirmations.begin(&mut self.core, reason, slots.into_iter());
             let waiting = LocalCommands { source, batch: batch.clone(), commands: to_confirm };
             self.batches.confirming.insert(id, waiting);
         }
@@ -195,6 +202,7 @@ impl<D: Disk> Shard<D> {
         let mut runner = self.batches.runner.take();
         let mut reply = std::mem::take(&mut self.batches.reply);
         let mut effort = Effort { steps: STEPS_MAX * self.core.config.members_per_step };
+        replies.reserve(local.commands.iter().filter(|it| it.key.only_reads).count());
         for group in local.commands.chunks(PREFETCH_COMMANDS) {
             self.prefetch_for(group);
             for &Listed { offset, index, .. } in group {

@@ -16,8 +16,8 @@ use crate::shard::put::{FastBatch, FastDelete};
 use crate::shard::replies::ReplyTo;
 use crate::storage::{Disk, FoundKey};
 use crate::wire::{
-    BatchedCommand, Command, CommandResult, Commands, ConfirmedReplica, KeyAccess, Level, Options,
-    PlainKey, PutRef, RECORD_BYTES, REPLY_BYTES_MAX, Request, Write, WriteBatch,
+    BatchedCommand, Command, CommandResult, Commands, ConfirmedReplica, Expiry, KeyAccess, Level,
+    Options, PlainKey, PutRef, RECORD_BYTES, REPLY_BYTES_MAX, Request, Write, WriteBatch,
 };
 
 /// What a command has written.
@@ -53,6 +53,20 @@ pub(super) struct Replica<'a, D: Disk> {
 enum Plain {
     Missing,
     Value(FoundKey),
+}
+
+/// The one of these commands that writes, unless none or several do.
+fn only_write(commands: &Commands) -> Option<&Command> {
+    let mut writes = commands.commands.iter().filter(|it| it.writes());
+    writes.next().filter(|_| writes.next().is_none())
+}
+
+/// The expiry that a write gives its key, if it changes nothing else.
+fn new_expiry_of(write: &Command) -> Option<Expiry> {
+    match write {
+        Command::Expire { expiry, .. } | Command::Get { expiry } => Some(*expiry),
+        _ => None,
+    }
 }
 
 impl<'a, D: Disk> Replica<'a, D> {
@@ -152,7 +166,12 @@ impl<'a, D: Disk> Replica<'a, D> {
             matches!(it, Command::Put { .. } | Command::Increment { .. } | Command::Remove { .. })
                 || !it.writes()
         };
-        let is_delete = matches!(commands.commands[..], [Command::Delete]);
+        let write = only_write(commands);
+        let new_expiry = write.and_then(new_expiry_of);
+        // A deadline that has passed deletes the key.
+        let is_delete = matches!(write, Some(Command::Delete))
+            || new_expiry == Some(Expiry::In(0))
+            || matches!(new_expiry, Some(Expiry::At(at)) if at <= core.now.wall_ms);
         let members = match is_delete {
             true => core.store.collection(token, key).map_or(0, |it| it.entries() as usize) + 1,
             false => commands.commands.iter().map(Command::weight).sum::<usize>(),
@@ -161,7 +180,7 @@ impl<'a, D: Disk> Replica<'a, D> {
         let bytes = commands.size() as u64 + members as u64 * record_bytes;
         let slot = token.slot();
         let fits = may_update
-            && (is_delete || commands.commands.iter().all(is_simple))
+            && (is_delete || new_expiry.is_some() || commands.commands.iter().all(is_simple))
             && members <= core.config.members_per_step / 2
             && core.check_disk(bytes, true).is_ok()
             && core.check_member_memory().is_ok()
@@ -213,11 +232,18 @@ impl<D: Disk> ConfirmedReplica for Replica<'_, D> {
             return None;
         }
         let writes = commands.writes();
-        if !writes && !store.is_typed(token, bytes) {
+        let is_typed = store.is_typed(token, bytes);
+        let write = if writes { only_write(commands) } else { None };
+        if matches!(write, Some(Command::Get { .. })) {
+            // Once it has written, it can no longer be declined for the size of its reply.
+            let plain = self.find_plain(bytes, verdict).filter(|_| !is_typed)?;
+            let len = if let Plain::Value(it) = plain { it.value?.1.len as usize } else { 0 };
+            if len > REPLY_BYTES_MAX / 2 {
+                return None;
+            }
+        } else if !is_typed && (!writes || write.and_then(new_expiry_of).is_some()) {
             self.find_plain(bytes, verdict)?;
-        } else if matches!(commands.commands[..], [Command::Delete])
-            && !store.is_typed(token, bytes)
-        {
+        } else if !is_typed && matches!(commands.commands[..], [Command::Delete]) {
             let has_deleted = self.delete_plain(bytes, verdict, is_strict)?;
             results.push(CommandResult::Count(has_deleted.into()));
             return Some(has_deleted);
@@ -245,6 +271,8 @@ impl<D: Disk> ConfirmedReplica for Replica<'_, D> {
         }
 
         let (terms, needs) = terms.zip(needs).expect("commands that only read write nothing");
+        let is_plain = commands.is_read_and_write && draft.is_plain(core, token, key);
+        let needs = if is_plain { DotSet::EMPTY } else { needs };
         let batch = WriteBatch::new(key.clone(), needs, draft.deltas);
         puts.send_batch_fast(core, self.reply_to, terms, &batch);
         self.written = if has_ended { Written::All } else { Written::Part };

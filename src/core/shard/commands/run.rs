@@ -147,12 +147,8 @@ impl<D: Disk> Coordinator<'_, D> {
             };
         }
         let plan = round.plan.and_then(Result::ok).expect("nothing is written without a plan");
-        // Like a plain write, the change of a plain value says in its context what it depends on.
-        // So a replica that is full and behind can still acknowledge a delete. That context does
-        // not cover subkeys, whose removal only this node may have so far.
         let is_plain = group.terms.is_read_and_write
-            && self.core.store.collection(group.token, &group.key).is_none()
-            && round.draft.deltas.iter().all(|(key, _)| !key.is_subkey() || key.is_history());
+            && round.draft.is_plain(self.core, group.token, &group.key);
         let needs = if holds(Rule::BatchInOrder) && !is_plain { needs } else { DotSet::EMPTY };
         let batch = WriteBatch::new(group.key.clone(), needs, round.draft.deltas);
         group.stage = Stage::Writing;

@@ -115,6 +115,16 @@ pub(super) struct Draft {
 }
 
 impl Draft {
+    /// Whether the deltas change only a plain value, so that a replica needs no earlier write for them.
+    ///
+    /// Like a plain write, such a change says in its context what it depends on. So a replica that is
+    /// full and behind can still acknowledge a delete. That context does not cover subkeys, whose
+    /// removal only this node may have so far.
+    pub(super) fn is_plain<D: Disk>(&self, core: &Core<D>, token: Token, key: &Key) -> bool {
+        core.store.collection(token, key).is_none()
+            && self.deltas.iter().all(|(key, _)| !key.is_subkey() || key.is_history())
+    }
+
     /// An empty draft of a decision by `actor`, in a slot with this clock.
     pub(super) fn on_scratch(actor: Actor, clock: DotSet) -> Self {
         Draft { scratch: Some(Box::new(scratch::Scratch::new(actor, clock))), ..Draft::default() }

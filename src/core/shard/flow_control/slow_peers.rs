@@ -138,6 +138,11 @@ impl SlowPeers {
         self.awaited.iter().any(|(other, from)| *other == member && *from <= now)
     }
 
+    /// Whether a peer was asked at least a [`PROBE_INTERVAL`] ago, and has sent nothing since.
+    pub(in crate::shard) fn is_quiet(&self, member: MemberNumber, now: Duration) -> bool {
+        now.checked_sub(PROBE_INTERVAL - SLOW_AFTER).is_some_and(|then| self.is_slow(member, then))
+    }
+
     /// Whether a request has waited for a peer in vain, and the peer has sent nothing since.
     pub(in crate::shard) fn is_late(&self, member: MemberNumber) -> bool {
         self.awaited.contains(&(member, Duration::ZERO))
@@ -206,6 +211,19 @@ mod tests {
         assert_eq!(order(&slow, SLOW_AFTER * 9), [1, 3, 2].map(MemberNumber));
         slow.on_message(second);
         assert_eq!(order(&slow, SLOW_AFTER * 9), members);
+    }
+
+    #[test]
+    fn a_peer_is_quiet_only_if_it_has_sent_nothing_for_a_whole_interval() {
+        let member = MemberNumber(1);
+        let mut slow = SlowPeers::default();
+        slow.on_request_sent(member, Duration::ZERO);
+        assert!(!slow.is_quiet(member, PROBE_INTERVAL / 2));
+        assert!(slow.is_quiet(member, PROBE_INTERVAL));
+        slow.on_message(member);
+        slow.on_request_sent(member, PROBE_INTERVAL);
+        assert!(!slow.is_quiet(member, PROBE_INTERVAL * 3 / 2));
+        assert!(slow.is_quiet(member, PROBE_INTERVAL * 2));
     }
 
     #[test]

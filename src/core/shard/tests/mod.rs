@@ -213,6 +213,7 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::RevertSkipsLeases, "a_revert_does_not_revive_a_lease"),
     (Rule::ExpiryInTurn, "a_key_of_a_serial_bucket_expires_only_in_a_turn"),
     (Rule::ConfirmAfterDeadline, "a_removal_confirms_its_slot_after_the_deadline"),
+    (Rule::SenderHasNoMore, "the_sender_of_a_batched_update_confirms_it_if_their_clocks_agree"),
     (Rule::EndedForAll, "an_ended_collection_stays_ended_when_the_clock_goes_back"),
     (Rule::ReadsValidate, "a_read_across_slots_that_lost_a_lock_begins_again"),
     (Rule::RecordKept, "a_commit_record_stays_until_every_slot_has_committed"),

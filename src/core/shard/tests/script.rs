@@ -18,6 +18,7 @@
 //!                                  with `plain`, they stand for a plain read and write
 //!                                  all of these take [local] [available] [timeout=MS]
 //!                                  a key such as "tagged:b/k" is in that bucket
+//! batch n1 "INCR k" "GET j" …      sends Redis commands in one batch, to a node with one shard
 //!
 //! cut n1 n2 · mend                 loses messages in one direction; ends that
 //! hold n1 n2 · hold kind=Page      holds messages back
@@ -607,6 +608,10 @@ impl goldenscript::Runner for ScriptRunner {
                 let node = args.node(0)?;
                 let diverted = self.cluster().shard(node, Token(0).slot()).metrics().diverted;
                 shown = format!("n{node} diverted={diverted}\n");
+            }
+            "batch" => {
+                let node = args.node(0)?;
+                self.cluster().batch(node, &args.plain[1..]).ok_or("it cannot be batched")?;
             }
             "answer" => shown = self.explained()?,
             "explain" => {

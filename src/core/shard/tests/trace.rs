@@ -8,8 +8,8 @@ use crate::ring::MemberNumber;
 use crate::ring::steps::{Report, Stage};
 use crate::shard::Effect;
 use crate::wire::{
-    Action, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply, Relay, Relayed, Request,
-    Response, Source, Store, StoreReason,
+    Action, BatchedReply, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply, Relay, Relayed,
+    Request, Response, Source, Store, StoreReason,
 };
 
 /// A dot as text. `n1:2` is the second write of node 1, and `n1'3:2` its second write after its
@@ -287,7 +287,13 @@ pub(super) fn effect(node: u16, effect: &Effect) -> String {
             format!("n{node} => node {stage:?} partition {first} since epoch {since}")
         }
         Effect::Replies(_, replies) => {
-            format!("n{node} => node {} replies", replies.iter().count())
+            let reply = |(index, reply)| match reply {
+                // The first byte is for the statistics.
+                BatchedReply::Done(bytes) => format!("#{index} {}", bytes[1..].escape_ascii()),
+                BatchedReply::Declined => format!("#{index} declined"),
+                BatchedReply::Unknown { .. } => format!("#{index} unknown"),
+            };
+            format!("n{node} => client {}", list(replies.iter().map(reply)))
         }
         Effect::Step(_, frame) => format!("n{node} => node step in slot {}", frame.slot),
         Effect::Retired(old, new) => format!("n{node} => node gives up {old} for {new}"),

@@ -4,7 +4,8 @@
 //! | field of each command | form |
 //! |---|---|
 //! | the token of its key | u64 |
-//! | its [`KeyAccess`] | u8 |
+//! | its [`KeyAccess`], plus 128 if a fingerprint follows | u8 |
+//! | the fingerprint of its slot's clock at the sender | u64, or nothing |
 //! | the length of its body | u16 |
 //! | its body, which only its front understands | bytes |
 
@@ -21,6 +22,7 @@ const COMMANDS_MAX: u16 = 1024;
 const FULL_BYTES: usize = 128 << 10;
 /// The initial capacity of a batch. It is small, because many batches have one command.
 const INITIAL_BYTES: usize = 512;
+const HAS_FINGERPRINT: u8 = 128;
 
 /// What a command does with its key, which decides where and when it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +50,8 @@ pub struct BatchedCommand<'a> {
     pub token: Token,
     /// What it does with that key.
     pub access: KeyAccess,
+    /// The fingerprint of its slot's clock at a replica that has forwarded it.
+    pub fingerprint: Option<u64>,
     /// The command, and the settings of its connection.
     pub body: &'a [u8],
     /// Where it begins in its batch: see [`CommandBatch::at`].
@@ -64,14 +68,16 @@ pub struct CommandBatch {
 #[inline]
 fn read_command<'a>(reader: &mut Reader<'a>, offset: u32) -> Result<BatchedCommand<'a>, Malformed> {
     let token = Token(reader.u64_le()?);
-    let access = match reader.byte()? {
+    let flags = reader.byte()?;
+    let access = match flags & !HAS_FINGERPRINT {
         0 => KeyAccess::Read,
         1 => KeyAccess::Update,
         2 => KeyAccess::Overwrite,
         _ => return Err(Malformed("a command with an unknown access to its key")),
     };
+    let fingerprint = if flags & HAS_FINGERPRINT != 0 { Some(reader.u64_le()?) } else { None };
     let len = reader.u16_le()?;
-    Ok(BatchedCommand { token, access, body: reader.take(len.into())?, offset })
+    Ok(BatchedCommand { token, access, fingerprint, body: reader.take(len.into())?, offset })
 }
 
 impl CommandBatch {
@@ -139,11 +145,39 @@ impl CommandBatchBuilder {
         access: KeyAccess,
         put_body: impl FnOnce(&mut Vec<u8>),
     ) -> u32 {
+        self.push_fields(token, access, None, put_body)
+    }
+
+    /// Adds a command of another batch, with this [fingerprint](BatchedCommand::fingerprint).
+    ///
+    /// # Panics
+    /// If the batch is full.
+    #[inline]
+    pub fn push_forwarded(&mut self, command: &BatchedCommand<'_>, fingerprint: Option<u64>) {
+        let put_body = |out: &mut Vec<u8>| out.extend_from_slice(command.body);
+        self.push_fields(command.token, command.access, fingerprint, put_body);
+    }
+
+    #[inline]
+    fn push_fields(
+        &mut self,
+        token: Token,
+        access: KeyAccess,
+        fingerprint: Option<u64>,
+        put_body: impl FnOnce(&mut Vec<u8>),
+    ) -> u32 {
         assert!(!self.is_full(), "a full batch is sent before it gets more");
         let offset = self.bytes.len();
         self.bytes.reserve(INITIAL_BYTES);
         self.bytes.put_u64_le(token.0);
-        self.bytes.extend_from_slice(&[access as u8, 0, 0]);
+        match fingerprint {
+            None => self.bytes.extend_from_slice(&[access as u8, 0, 0]),
+            Some(fingerprint) => {
+                self.bytes.put_byte(access as u8 | HAS_FINGERPRINT);
+                self.bytes.put_u64_le(fingerprint);
+                self.bytes.put_u16_le(0);
+            }
+        }
         let start = self.bytes.len();
         put_body(&mut self.bytes);
         let len = u16::try_from(self.bytes.len() - start).expect("only short commands are batched");

@@ -14,6 +14,7 @@ use crate::fields::{Malformed, Reader, WriteFields};
 /// The longest reply to a batched command. A command with a longer one is declined, because only
 /// requests are limited by the memory that their answers take.
 pub const REPLY_BYTES_MAX: usize = 32 << 10;
+const SMALL_REPLY_BYTES: usize = 128;
 
 /// What has become of a batched command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,6 +79,11 @@ impl ReplyBatch {
 pub struct ReplyBatchBuilder(Vec<u8>);
 
 impl ReplyBatchBuilder {
+    /// Makes room for this many replies with small values, so that the buffer is seldom moved.
+    pub fn reserve(&mut self, replies: usize) {
+        self.0.reserve(replies * SMALL_REPLY_BYTES);
+    }
+
     /// Adds the reply to the command with this index.
     ///
     /// # Panics

@@ -37,9 +37,12 @@ pub(super) fn commands() -> Sample {
     let mut batch = CommandBatchBuilder::default();
     let body = b"\x01\x04cart\x03ann*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n";
     batch.push(Token(0x0123_4567_89ab_cdef), KeyAccess::Update, |out| out.extend_from_slice(body));
+    let received = std::mem::take(&mut batch).finish();
+    batch.push_forwarded(&received.at(0), Some(0x0102_0304_0506_0708));
     let fields = [
         ("token", 8),
-        ("access: update", 1),
+        ("access: update, with a fingerprint", 1),
+        ("fingerprint", 8),
         ("length", 2),
         ("flags: RESP3", 1),
         ("bucket", 5),
