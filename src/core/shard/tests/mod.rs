@@ -5,6 +5,7 @@
 //! A script that guards a rule is run a second time with that rule broken. It must then end
 //! differently, or it guards nothing.
 
+mod batches;
 mod chaos;
 mod cluster;
 mod commands;

@@ -18,7 +18,7 @@
 //!                                  with `plain`, they stand for a plain read and write
 //!                                  all of these take [local] [available] [timeout=MS]
 //!                                  a key such as "tagged:b/k" is in that bucket
-//! batch n1 "INCR k" "GET j" …      sends Redis commands in one batch, to a node with one shard
+//! batch n1 "k incr 5" "j get" …    sends commands for these keys in one batch, to a node with one shard
 //!
 //! cut n1 n2 · mend                 loses messages in one direction; ends that
 //! hold n1 n2 · hold kind=Page      holds messages back
@@ -71,10 +71,11 @@ use bytes::Bytes;
 
 use super::cluster::{Cluster, Plan, keep_history};
 use super::steps::member;
-use super::{commands, trace};
+use super::{batches, commands, trace};
 use crate::causality::Actor;
 use crate::key::{Key, is_serial_bucket};
 use crate::ring::{Epoch, Token};
+use crate::shard::{BatchOrigin, Event};
 use crate::storage::{DiskCall, Options, Store};
 use crate::types::{Subkey, VersionName};
 use crate::wire::{
@@ -611,7 +612,9 @@ impl goldenscript::Runner for ScriptRunner {
             }
             "batch" => {
                 let node = args.node(0)?;
-                self.cluster().batch(node, &args.plain[1..]).ok_or("it cannot be batched")?;
+                let batch = batches::batch_of(&args.plain[1..])?;
+                let origin = BatchOrigin { driver: 0, batch: 0 };
+                self.cluster().step(node, 0, Event::Commands(origin, batch));
             }
             "answer" => shown = self.explained()?,
             "explain" => {

@@ -288,8 +288,7 @@ pub(super) fn effect(node: u16, effect: &Effect) -> String {
         }
         Effect::Replies(_, replies) => {
             let reply = |(index, reply)| match reply {
-                // The first byte is for the statistics.
-                BatchedReply::Done(bytes) => format!("#{index} {}", bytes[1..].escape_ascii()),
+                BatchedReply::Done(bytes) => format!("#{index} {}", String::from_utf8_lossy(bytes)),
                 BatchedReply::Declined => format!("#{index} declined"),
                 BatchedReply::Unknown { .. } => format!("#{index} unknown"),
             };

@@ -14,16 +14,15 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
 
 use super::differential::{ClusterModel, Input, Shutdown, TransitionModel};
-use super::trace;
+use super::{batches, trace};
 use crate::causality::{Actor, Dot, DotSet, Entry, Value};
 use crate::key::Key;
-use crate::resp;
 use crate::ring::steps::{Report, Verdict};
 use crate::ring::{
     Liveness, MemberNumber, Partition, Peer, Ring, SLOTS, Settings, Slot, Token, View,
 };
 use crate::rings::{member, ring_of};
-use crate::shard::{BatchOrigin, Effect, Event, Now, Origin, Shard, ShardConfig};
+use crate::shard::{Effect, Event, Now, Origin, Shard, ShardConfig};
 use crate::storage::{Batch, Body, IndexOptions, MemoryDisk, MemorySync, Options, Store, SyncJob};
 use crate::wire::{self, Frame, PROTOCOL_MIN, Payload, Request, Response, Traffic};
 
@@ -312,8 +311,7 @@ impl Cluster {
             let (store, _) = Store::open(host.disk.clone(), options).expect("a sound disk");
             host.jobs.clear();
             let shard = host.shard.insert(Shard::new(store, config));
-            let first_operation = u128::from(node) << 96 | u128::from(actor_nonce) << 64;
-            shard.set_command_runner(Box::new(resp::Runner::new(first_operation)));
+            shard.set_command_runner(Box::new(batches::Runner));
             if self.returning.contains(&node) {
                 shard.begin_return();
             }
@@ -534,21 +532,6 @@ impl Cluster {
         let connection = if is_routed_put { 1 + frame.request } else { 1 };
         let origin = Origin { driver: 0, connection, request: frame.request };
         self.step(node, index, Event::Client(origin, frame));
-    }
-
-    /// Sends Redis commands in one batch. Returns `None` if one does not qualify.
-    pub(in crate::shard) fn batch(&mut self, node: u16, commands: &[String]) -> Option<()> {
-        let session = resp::Session::new(resp::Settings::new(1, 0));
-        let mut batch = wire::CommandBatchBuilder::default();
-        for text in commands {
-            let mut bytes = Vec::new();
-            resp::write_command(&mut bytes, &Vec::from_iter(text.split(' ')));
-            let command = resp::Batchable::of(&bytes)?;
-            let token = Token::of(&Key::new(session.bucket(), command.key).ok()?);
-            batch.push(token, command.access, |out| session.put_batched(&command, out));
-        }
-        self.step(node, 0, Event::Commands(BatchOrigin { driver: 0, batch: 0 }, batch.finish()));
-        Some(())
     }
 
     /// The last reply to a client's request.
