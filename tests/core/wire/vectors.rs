@@ -15,7 +15,9 @@ use ringdove::wire::{
     encode_for, with_ttl,
 };
 
-use super::samples::{Sample, sample, with_leases, with_renewals, with_types, with_watches};
+use super::samples::{
+    Sample, sample, since_protocol_9, with_leases, with_renewals, with_types, with_watches,
+};
 use super::{Spoken, read};
 
 const HEADER: [(&str, usize); 8] = [
@@ -119,8 +121,9 @@ fn the_forms_of_data_types_keep_to_their_vectors() {
 }
 
 #[test]
-fn versions_leases_and_watches_keep_to_their_vectors() {
-    for (name, sample) in with_leases().into_iter().chain(with_watches()) {
+fn later_forms_of_earlier_kinds_keep_to_their_vectors() {
+    for (name, sample) in with_leases().into_iter().chain(with_watches()).chain(since_protocol_9())
+    {
         check(
             &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../vectors/{name}.txt")),
             &sample,

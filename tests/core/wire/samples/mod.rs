@@ -1,5 +1,6 @@
 //! One message of every kind, with the fields of its body by name and length.
 
+mod activity;
 mod batched;
 mod cluster;
 mod lanes;
@@ -21,6 +22,7 @@ use self::requests::request_sample;
 use self::types::{results, write_batch};
 use crate::Spoken;
 
+pub use activity::since_protocol_9;
 pub use parts::framed;
 pub use renewals::with_renewals;
 pub use serial::with_leases;
@@ -73,14 +75,7 @@ pub fn sample(kind: Kind) -> Sample {
         Kind::ReadJournal => watches::read_journal(),
         Kind::JournalPage => watches::journal_page(),
         Kind::EndWait => watches::between_members(WaitMessage::EndWait),
-        Kind::Activity => {
-            let query = ringdove::wire::ActivityQuery::Top { bucket: Some("cart".to_owned()) };
-            let message = Box::new(ringdove::wire::ActivityMessage::Query(query));
-            Sample {
-                spoken: Spoken::Payload(framed(Payload::Activity(message))),
-                fields: Vec::new(),
-            }
-        }
+        Kind::Activity => activity::top(),
         Kind::Confirm => batched::confirm(),
         Kind::Confirmed => batched::confirmed(),
         Kind::CommandBatch => batched::commands(),
