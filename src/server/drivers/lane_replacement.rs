@@ -19,7 +19,7 @@ impl Driver {
     }
 
     /// Takes a lane's `old` connection out of use, so that `new` can replace it. Returns whether the
-    /// two must be linked by [`Driver::hand_lane_over`].
+    /// two must be linked by [`Driver::link_lane_connections`].
     pub(super) fn retire_lane(&mut self, old: usize, new: &NewLane) -> bool {
         let connection = self.sockets.connections.get_mut(old);
         // Under the same secret, the member has dialled again because it found the old one broken.
@@ -45,7 +45,7 @@ impl Driver {
 
     /// Ends this node's frames on the `old` connection, and lets the `new` one wait for the member's.
     /// `slot` is any slot of the lane.
-    pub(super) fn hand_lane_over(&mut self, old: usize, new: usize, slot: Slot) {
+    pub(super) fn link_lane_connections(&mut self, old: usize, new: usize, slot: Slot) {
         let epoch = self.lanes.view().map(|view| view.ring.epoch).unwrap_or_default();
         let end = LaneEnd::frame(slot, epoch);
         let connection = self.sockets.connections.get_mut(old).expect("it was retired just now");

@@ -67,7 +67,7 @@ impl Driver {
         };
         if let Some(old) = old {
             let slot = Slot::all().find(|slot| slot.shard(count) == number);
-            self.hand_lane_over(old, at, slot.expect("every lane has a slot"));
+            self.link_lane_connections(old, at, slot.expect("every lane has a slot"));
         }
         self.lanes.opened(member, number, count, at);
         self.context.control.lane_opened(member, number, shards);
