@@ -276,9 +276,9 @@ Examples:
   ringdove put --lines words.csv --format csv --skip-header
 
 Without --context or --blind, put replaces the values on the replicas that it reaches. If all writes
-use --strict at quorum, that is every value that was acknowledged before it. A write at the same
-time, or on the other side of a network split, is kept as a sibling. `get -o json` prints the
-context that --context takes.
+use --strict at quorum, that is every value that was acknowledged before it. A concurrent write
+may be replaced, or may stay as a sibling. With --context, which `get -o json` prints, put never
+replaces a value that you have not seen.
 
 Of several conditional writes that race, only those succeed whose condition still holds. They need a
 majority of the key's replicas. If the condition does not hold, the command exits with 9.
