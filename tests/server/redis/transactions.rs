@@ -67,7 +67,8 @@ fn watch_of_several_keys_prevents_write_skew() {
             redis.ask(&format!("SELECT {database}"));
             let draw = ["MULTI", &format!("DECR {}", ACCOUNTS[client % 2]), "EXEC"];
             let mut drawn = 0;
-            while total(&redis.pipeline(&["WATCH ann bob", "MGET ann bob"])[1]) > 0 {
+            let read = ["UNWATCH", "WATCH ann bob", "MGET ann bob"];
+            while total(&last_reply(&mut redis, &read)) > 0 {
                 drawn +=
                     redis.pipeline(&draw).iter().filter(|it| matches!(it, Reply::Array(_))).count();
             }
