@@ -21,11 +21,14 @@ pub fn since_protocol_9() -> [(&'static str, Sample); 4] {
     let digest = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db".to_owned();
     let scripts = SharedScripts { generation: 2, sources: vec!["return 1".into()] };
     let header = framed(());
-    let end = LaneEnd::frame(header.slot, header.epoch);
+    let end = LaneEnd::frame(header.slot, header.epoch).map(|payload| match payload {
+        Payload::Peer(message) => Message::Peer(message),
+        other => panic!("{other:?}"),
+    });
     [
         ("activity-share-script", query(ActivityQuery::ShareScript(Some(digest)))),
         ("activity-await-epoch", query(ActivityQuery::AwaitEpoch(6))),
         ("activity-scripts", between_members(ActivityMessage::Scripts(scripts))),
-        ("lane-end", Sample { spoken: Spoken::Payload(end), fields: Vec::new() }),
+        ("lane-end", Sample { spoken: Spoken::Message(end), fields: Vec::new() }),
     ]
 }
