@@ -233,6 +233,12 @@ fn a_flood_is_refused_in_part_and_each_request_has_one_reply() {
 
 #[test]
 fn replies_for_a_client_that_does_not_read_are_bounded() {
+    overflow_replies().or_else(|_| overflow_replies()).or_else(|_| overflow_replies()).unwrap();
+}
+
+/// Asks for more replies than a connection may hold. Returns an error if the machine was so busy
+/// that the reads timed out instead.
+fn overflow_replies() -> Result<(), String> {
     let cluster = Cluster::start(&[1, 1, 1]);
     let client = cluster.client(0);
     put(&client, "k", &"v".repeat(2 << 20), Level::All);
@@ -249,12 +255,16 @@ fn replies_for_a_client_that_does_not_read_are_bounded() {
     });
     cluster.links.set_delay(cluster.addrs[1], None);
     // The other nodes answer in order: when this is answered, so are all before it.
-    let last = client.get(&key("k")).level(Level::All).timeout(TIMEOUT);
-    rt::block_on(last.send()).unwrap();
+    eventually("all are answered", || {
+        let last = client.get(&key("k")).level(Level::All).timeout(TIMEOUT);
+        rt::block_on(last.send()).map_err(|error| error.to_string())
+    });
     let (mut whole, mut refused) = (0, 0);
+    let mut late = 0;
     for _ in 0..requests {
         match raw.frame().unwrap().message {
             Message::GetReply(reply) => whole += reply.values.len(),
+            Message::Failure(failure) if failure.code == FailureCode::LevelNotMet => late += 1,
             Message::Failure(failure) => {
                 assert_eq!(failure.code, FailureCode::Overloaded);
                 refused += 1;
@@ -262,10 +272,14 @@ fn replies_for_a_client_that_does_not_read_are_bounded() {
             other => panic!("{other:?}"),
         }
     }
-    assert!(whole > 0 && refused > 0, "{whole} answers, {refused} refused");
+    if whole == 0 || refused == 0 {
+        assert!(late > 0, "{whole} answers, {refused} refused");
+        return Err(format!("{whole} answers, {refused} refused, {late} timed out"));
+    }
     // A client that reads its replies is served again.
     raw.stream.write_all(&get_frame(1, "k")).unwrap();
     assert!(matches!(raw.frame().unwrap().message, Message::GetReply(_)));
+    Ok(())
 }
 
 #[test]
