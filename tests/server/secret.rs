@@ -467,7 +467,7 @@ fn a_certificate_of_ones_own_is_shown_by_name_and_read_again() {
         let mut roots = RootCertStore::empty();
         roots.add(trusted.clone()).unwrap();
         let stream = tls_to(listen, roots, ServerName::try_from("db.example").unwrap());
-        answer(stream, b"GET /health/live HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
+        answer(stream, b"GET /v1/access HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n")
     };
     assert!(shown(&first).starts_with("HTTP/1.1 200"));
     // Members and the command go on as before.

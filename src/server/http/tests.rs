@@ -124,7 +124,7 @@ fn the_default_timeouts_are_those_of_the_manual() {
 #[test]
 fn a_head_may_be_slow_until_its_timeout() {
     let server = Server::start();
-    let line = "GET /health/live HTTP/1.1\r\n";
+    let line = "GET /v1/access HTTP/1.1\r\n";
     let below = server.exchange(Timeouts { head: LONG, ..ALL_SHORT }, &[line, LAST]);
     assert_eq!(statuses(&below), ["200"]);
     assert_eq!(server.exchange(Timeouts { head: SHORT, ..ALL_LONG }, &[line]), "");
@@ -133,8 +133,8 @@ fn a_head_may_be_slow_until_its_timeout() {
 #[test]
 fn a_connection_may_be_idle_until_the_timeout_of_its_next_head() {
     let server = Server::start();
-    let first = "GET /health/live HTTP/1.1\r\nhost: localhost\r\n\r\n";
-    let second = format!("GET /health/live HTTP/1.1\r\n{LAST}");
+    let first = "GET /v1/access HTTP/1.1\r\nhost: localhost\r\n\r\n";
+    let second = format!("GET /v1/access HTTP/1.1\r\n{LAST}");
     let below = server.exchange(Timeouts { head: LONG, ..ALL_SHORT }, &[first, &second]);
     assert_eq!(statuses(&below), ["200", "200"]);
     let above = server.exchange(Timeouts { head: SHORT, ..ALL_LONG }, &[first]);

@@ -73,7 +73,7 @@ fn a_stopping_node_finishes_its_requests_and_closes() {
     cluster.start_node(0);
     assert_eq!(ask(cluster.addrs[0], "GET /v1/kv/default/k", &[], b"").text(), "v");
     let mut idle = Http::to(cluster.addrs[0]);
-    assert_eq!(idle.ask("GET /health/live", &[], b"").text(), "ok\n");
+    assert_eq!(idle.ask("GET /v1/access", &[], b"").status, 200);
     cluster.nodes[0].take().unwrap().kill();
     assert!(idle.is_closed());
 }
@@ -89,9 +89,9 @@ fn a_request_at_each_limit_is_served_and_one_just_above_it_is_not() {
     let with_key = |len| status(&format!("PUT /v1/kv/b/{}", "%FF".repeat(len)), &[], b"v");
     assert_eq!([4_096, 4_097].map(with_key), [200, 400]);
     // The client adds the header `host`.
-    let with_headers = |count: usize| status("GET /health/live", &vec![("x", "y"); count - 1], b"");
+    let with_headers = |count: usize| status("GET /v1/access", &vec![("x", "y"); count - 1], b"");
     assert_eq!([100, 101].map(with_headers), [200, 431]);
-    let with_head = |len| status("GET /health/live", &[("x", &"y".repeat(len))], b"");
+    let with_head = |len| status("GET /v1/access", &[("x", &"y".repeat(len))], b"");
     assert_eq!([63 << 10, 65 << 10].map(with_head), [200, 431]);
     let with_value = |len| status("PUT /v1/kv/b/k", &[], &vec![b'v'; len]);
     assert_eq!([8 << 20, (8 << 20) + 1].map(with_value), [200, 413]);

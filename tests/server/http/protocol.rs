@@ -122,7 +122,7 @@ fn a_client_that_expects_100_continue_gets_it_or_the_refusal() {
         http.send(body.as_bytes());
         let answer = http.answer(false);
         assert!(answer.status == 200 && answer.json().get("error").is_none(), "{answer:?}");
-        assert_eq!(http.ask("GET /health/live", &[], b"").status, 200);
+        assert_eq!(http.ask("GET /v1/access", &[], b"").status, 200);
     }
     for (line, len, status) in
         [("PUT /v1/kv/b/k", 9 << 20, 413), ("PUT /v1/kv/b/k?x", 3, 400), ("POST /v1/kv/b", 3, 415)]

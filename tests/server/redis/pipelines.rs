@@ -196,7 +196,7 @@ fn a_first_line_may_be_empty_or_inline() {
         assert_eq!(redis.reply(), Reply::bulk("tea"), "{first:?}");
     }
     let (mut http, mut answer) = (Redis::to(cluster.addrs[0]), String::new());
-    http.send_raw(b"\r\nGET /health/live HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
+    http.send_raw(b"\r\nGET /v1/access HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
     http.0.read_to_string(&mut answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 }

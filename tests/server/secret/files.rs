@@ -9,7 +9,7 @@ use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use super::rights::over_redis;
 use super::*;
 
-const LIVE: &[u8] = b"GET /health/live HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+const ACCESS: &[u8] = b"GET /v1/access HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
 const DAY: i64 = 24 * 3600;
 
 /// Has the only node of a cluster read its files.
@@ -55,7 +55,7 @@ fn programs_get_in_at_every_step_of_a_change_whichever_current_authority_they_tr
         let all = [&first, &second, &third];
         all.into_iter().for_each(|secret| wait_until_accepted(at, secret, is_in_force(secret)));
         for trusted in all {
-            let over_http = answer(tls(at, trusted), LIVE);
+            let over_http = answer(tls(at, trusted), ACCESS);
             assert_eq!(over_http.starts_with("HTTP/1.1 200"), is_in_force(trusted), "{over_http}");
         }
         for (trusted, signer) in step.iter().zip(step.iter().rev()) {
@@ -195,7 +195,8 @@ fn the_certificate_follows_the_advertised_name_to_a_new_address() {
     eventually("the certificate names the new address", || {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(pem.as_bytes()).unwrap()).unwrap();
-        let said = answer(tls_to(listen, roots, ServerName::try_from("127.0.0.3").unwrap()), LIVE);
+        let said =
+            answer(tls_to(listen, roots, ServerName::try_from("127.0.0.3").unwrap()), ACCESS);
         said.starts_with("HTTP/1.1 200").then_some(()).ok_or(said)
     });
 }
