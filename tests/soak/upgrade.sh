@@ -5,7 +5,7 @@
 #
 # What the old release stored or handed out (values, siblings, TTLs, deletes, a context, a token, a
 # backup, an export) must hold in every mix of releases, for the commands of both. A node can go
-# back until the protocol is switched, and not afterwards.
+# back until the protocol is switched, and not afterwards; to the first release it never can.
 set -euo pipefail
 OLD=$(realpath "$1")
 NEW=$(realpath "$2")
@@ -41,6 +41,9 @@ keep_writing() {
 has_written() { [ "$(wc -l <acknowledged.tsv)" -ge "$1" ]; }
 
 has_types=$("$OLD" counter --help >/dev/null 2>&1 && echo true || echo false)
+# The first release has no secrets, tokens, TTLs, backups, exports or `status --wait`.
+is_first=$("$OLD" secret --help >/dev/null 2>&1 && echo false || echo true)
+! $is_first || all_see_each_other() { "$NEW" --endpoint "$SEEDS" status --wait 1m >/dev/null; }
 # Before the switch, a setting is refused unless the old release has it.
 setting_exit=$("$OLD" bucket set --help 2>&1 | grep -- --coordinator >/dev/null && echo 0 || echo 7)
 counted=0
@@ -62,8 +65,10 @@ check() {
             reads_back $peer words.tsv
             expect "a deleted key" 3 exit_code at $peer get deleted -r all
             expect "siblings" "milk tea" siblings $peer conflict
-            expect "the expiry time" "$expires" expiry $peer
-            expect "a token" v1 env -u RINGDOVE_SECRET_FILE "$RINGDOVE" --endpoint "127.0.0.1:${PORT[peer]}" get w1 --token-file token
+            if ! $is_first; then
+                expect "the expiry time" "$expires" expiry $peer
+                expect "a token" v1 env -u RINGDOVE_SECRET_FILE "$RINGDOVE" --endpoint "127.0.0.1:${PORT[peer]}" get w1 --token-file token
+            fi
             at $peer put latest "$1 $peer $RINGDOVE" -w all --strict >/dev/null
             ! $has_types || count $peer
             expect "a new write" "$1 $peer $RINGDOVE" at $(((peer + 1) % 3)) get latest -r one
@@ -95,11 +100,13 @@ restart() {
 }
 expiry() { at "$1" get session -r all -o json | grep -o '"expires[a-z_]*":[^,}]*'; }
 
-say "three nodes of the old release, with a secret"
-"$OLD" secret new >secret
-export RINGDOVE_SECRET_FILE=$HOME_DIR/secret
-"$OLD" token new --role read >token
-"$OLD" token new --role write >writer
+say "three nodes of the old release"
+if ! $is_first; then
+    "$OLD" secret new >secret
+    export RINGDOVE_SECRET_FILE=$HOME_DIR/secret
+    "$OLD" token new --role read >token
+    "$OLD" token new --role write >writer
+fi
 for peer in 0 1 2; do start_peer $peer; done
 all_see_each_other
 seq 2000 | sed 's/.*/w&\tv&/' >words.tsv
@@ -108,11 +115,13 @@ at 0 put deleted soon
 at 1 delete deleted
 at 0 put conflict tea --blind
 at 1 put conflict milk --blind
-at 2 put session open --ttl 1d
-expires=$(expiry 0)
 context=$(at 0 get conflict -r all -o json | sed 's/.*"context":"\([^"]*\)".*/\1/') || [ $? = 4 ]
-at 0 export >export.jsonl
-"$OLD" backup backup --data "${NAMES[0]}"
+if ! $is_first; then
+    at 2 put session open --ttl 1d
+    expires=$(expiry 0)
+    at 0 export >export.jsonl
+    "$OLD" backup backup --data "${NAMES[0]}"
+fi
 
 touch acknowledged.tsv
 keep_writing &
@@ -125,9 +134,17 @@ for peer in 0 1 2; do
     check $peer
 done
 
-say "ann holds the switch, so bob can go back"
+say "ann holds the switch, and bob tries the old release again"
 eventually "the holding member is named" says 2 "ann runs with --hold-protocol"
-restart 1 "$OLD"
+if $is_first; then
+    # A later release upgrades format 1 as soon as it opens the directory.
+    stop_peer 1
+    refuses start --listen 127.0.0.1:0 --data bob --pages .
+    RINGDOVE=$NEW start_peer 1
+    all_see_each_other
+else
+    restart 1 "$OLD"
+fi
 check back
 expect "a setting before the switch" "$setting_exit" exit_code "$NEW" --endpoint "$SEEDS" bucket set pages --coordinator any
 restart 1 "$NEW"
@@ -145,12 +162,14 @@ RINGDOVE=$NEW
 for peer in 0 1 2; do reads_back $peer acknowledged.tsv; done
 at 1 put conflict "tea, milk" --context "$context"
 expect "a write with an old context" "tea, milk" siblings 2 conflict
-"$NEW" verify backup
 at 0 put visits 5
 at 1 counter add visits 2
 RINGDOVE=$OLD expect "a counter, to an old client" 7 at 2 get visits
-at 0 delete w1
-at 0 import export.jsonl
+if ! $is_first; then
+    "$NEW" verify backup
+    at 0 delete w1
+    at 0 import export.jsonl
+fi
 reads_back 1 words.tsv
 
 say "the old release is refused"
@@ -159,10 +178,12 @@ PIDS[3]=$!
 eventually "the old node says why it cannot join" grep -q "has switched to protocol" dee.log
 eventually "the members say why" says 0 "dee .* too old"
 stop_peer 2
-"$NEW" backup switched --data cyd
 refuses start --listen 127.0.0.1:0 --data cyd --pages .
-refuses restore switched --data restored
-refuses --endpoint "$SEEDS" import cyd
+if ! $is_first; then
+    "$NEW" backup switched --data cyd
+    refuses restore switched --data restored
+    refuses --endpoint "$SEEDS" import cyd
+fi
 start_peer 2
 all_see_each_other
 reads_back 2 words.tsv
