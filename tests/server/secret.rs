@@ -349,6 +349,19 @@ fn a_member_that_still_lets_anyone_in_is_named_by_those_that_do_not() {
 }
 
 #[test]
+fn a_member_that_still_accepts_an_old_secret_is_named_by_those_that_do_not() {
+    let old = ClusterSecret::random();
+    let new = ClusterSecret::random();
+    let (cluster, homes) = with_a_file_each(&new, ["", &old.to_text(), ""]);
+    eventually("it is named", || match finding(&cluster, 0, "two-secrets")? {
+        Some(told) if told.starts_with("n1 still accepts an old secret") => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    secrets_in(homes[1].path(), &[&new], "");
+    eventually("the rotation is over", || finding(&cluster, 0, "two-secrets")?.map_or(Ok(()), Err));
+}
+
+#[test]
 fn a_member_that_gets_another_secret_is_not_just_called_down() {
     let (cluster, homes) = with_a_file_each(&ClusterSecret::random(), [""; 3]);
     secrets_in(homes[2].path(), &[&ClusterSecret::random()], "");

@@ -348,6 +348,7 @@ impl Control {
         if let Phase::Member(members) = &mut self.core.phase {
             members.local.secret = secrecy.newest;
             members.local.plain = secrecy.lets_others_in();
+            members.local.older_secrets = secrecy.older;
         }
     }
 

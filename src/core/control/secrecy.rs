@@ -3,13 +3,13 @@
 //! The secrets themselves are in `security`.
 
 use super::core::Core;
-use super::membership::Membership;
+use super::membership::{Membership, RemoteMember};
 use super::problems::{Found, Problem, Subject};
 use crate::ring::MemberNumber;
 
 /// Reports a missing secret, or a rotation that is half done on this node or on other members.
 pub(super) fn problems(core: &Core, members: Option<&Membership>) -> Vec<Found> {
-    let elsewhere = members.and_then(|members| half_open_elsewhere(core, members));
+    let elsewhere = members.map(|members| elsewhere(core, members)).unwrap_or_default();
     here(core, members).into_iter().chain(elsewhere).collect()
 }
 
@@ -37,13 +37,22 @@ fn here(core: &Core, members: Option<&Membership>) -> Option<Found> {
     Some(problem.of(if lagging.is_empty() { Subject::Node } else { Subject::Members(lagging) }))
 }
 
-/// Members that still let in nodes and clients without a secret, though this one no longer does.
-fn half_open_elsewhere(core: &Core, members: &Membership) -> Option<Found> {
-    if core.secrecy?.plain {
-        return None;
-    }
-    let open = members.others.iter().filter(|(_, known)| known.up && known.plain);
-    let open: Vec<MemberNumber> = open.map(|(number, _)| *number).collect();
-    let names = open.iter().map(|number| members.name_of(*number)).collect();
-    (!open.is_empty()).then(|| Problem::HalfOpenElsewhere { names }.of(Subject::Members(open)))
+/// Members that still accept what this node no longer does: no secret at all, or an old one.
+fn elsewhere(core: &Core, members: &Membership) -> Vec<Found> {
+    let Some(secrecy) = core.secrecy else { return Vec::new() };
+    let report = |accepts: &dyn Fn(&RemoteMember) -> bool, problem: fn(Vec<String>) -> Problem| {
+        let found = members.others.iter().filter(|(_, known)| known.up && accepts(known));
+        let numbers: Vec<MemberNumber> = found.map(|(number, _)| *number).collect();
+        let names = numbers.iter().map(|number| members.name_of(*number)).collect();
+        (!numbers.is_empty()).then(|| problem(names).of(Subject::Members(numbers)))
+    };
+    let half_open = report(&|known| known.plain && !secrecy.plain, |names| {
+        Problem::HalfOpenElsewhere { names }
+    });
+    // A member with another newest secret is ahead of this node in the rotation, not behind it.
+    let two_secrets = report(
+        &|known| known.older_secrets && !secrecy.older && known.secret == secrecy.newest,
+        |names| Problem::TwoSecretsElsewhere { names },
+    );
+    half_open.into_iter().chain(two_secrets).collect()
 }

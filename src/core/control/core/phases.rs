@@ -129,6 +129,7 @@ impl Core {
             version: 1,
             secret: self.secrecy.unwrap_or_default().newest,
             plain: self.secrecy.unwrap_or_default().lets_others_in(),
+            older_secrets: self.secrecy.unwrap_or_default().older,
             redis_off: self.me.redis_off,
             left: false,
             cannot_lead: false,

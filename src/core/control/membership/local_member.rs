@@ -56,6 +56,8 @@ pub(in crate::control) struct LocalMember {
     pub secret: u64,
     /// Whether it lets in nodes and clients without a secret, too.
     pub plain: bool,
+    /// Whether it accepts older secrets, too.
+    pub older_secrets: bool,
     /// Whether its Redis front is turned off.
     pub redis_off: bool,
     /// Whether this process is shutting down cleanly.
@@ -182,6 +184,7 @@ impl Membership {
             rolled_back: false,
             secret: self.local.secret,
             plain: self.local.plain,
+            older_secrets: self.local.older_secrets,
             redis_off: self.local.redis_off,
             protocols: self.local.protocols,
             keys_full: self.keys_full_until.is_some(),

@@ -79,6 +79,8 @@ pub(in crate::control) struct RemoteMember {
     pub secret: u64,
     /// Whether it lets in nodes and clients without a secret, too.
     pub plain: bool,
+    /// Whether it accepts older secrets, too.
+    pub older_secrets: bool,
     /// Whether it says that its Redis front is turned off.
     pub redis_off: bool,
     /// Whether it says that it can get no ring decided.
@@ -145,6 +147,7 @@ impl RemoteMember {
             rolled_back: false,
             secret: 0,
             plain: false,
+            older_secrets: false,
             redis_off: false,
             cannot_lead: false,
             duplicated: false,
@@ -270,6 +273,7 @@ impl RemoteMember {
     pub fn on_heartbeat(&mut self, beat: &Heartbeat, now: Now) {
         self.last_heard = Some(now);
         (self.secret, self.plain) = (beat.secret, beat.plain);
+        self.older_secrets = beat.older_secrets;
         self.redis_off = beat.redis_off;
         self.keys_full = beat.keys_full;
         if self.stall.is_none() {

@@ -60,6 +60,8 @@ pub(in crate::control) enum Problem {
     HalfOpenElsewhere { names: Vec<String> },
     /// An old secret is accepted beside the newest, which the lagging members lack.
     TwoSecrets { lagging: Vec<String> },
+    /// These members still accept an old secret, but this node does not.
+    TwoSecretsElsewhere { names: Vec<String> },
 
     /// This node advertises a loopback address, and has seeds on other machines.
     Loopback { addr: SocketAddr },
@@ -260,7 +262,7 @@ impl Problem {
             Problem::HistoryNotPruned { .. } => "history-not-pruned",
             Problem::Open { .. } => "no-secret",
             Problem::HalfOpen { .. } | Problem::HalfOpenElsewhere { .. } => "plain-accepted",
-            Problem::TwoSecrets { .. } => "two-secrets",
+            Problem::TwoSecrets { .. } | Problem::TwoSecretsElsewhere { .. } => "two-secrets",
             Problem::Loopback { .. } => "loopback-address",
             Problem::SharedAddress { .. } => "shared-address",
             Problem::UnusableAddress { .. } => "unusable-address",
@@ -363,6 +365,7 @@ impl Problem {
             | Problem::HalfOpen { .. }
             | Problem::HalfOpenElsewhere { .. }
             | Problem::TwoSecrets { .. }
+            | Problem::TwoSecretsElsewhere { .. }
             | Problem::OnlyCopy { .. }
             | Problem::FewMembers { .. }
             | Problem::NoCopiesInZone { .. }

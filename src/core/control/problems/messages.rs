@@ -186,6 +186,12 @@ impl Problem {
                 Words::fact(format!("{} {} the newest secret yet.", lagging.join(", "), lack(lagging)))
                     .remedy("Put its line on top of the file on those nodes. They read it within seconds.")
             }
+            Problem::TwoSecretsElsewhere { names } => Words::fact(format!(
+                "{} still {} an old secret and its tokens.",
+                names.join(", "),
+                if names.len() == 1 { "accepts" } else { "accept" }
+            ))
+            .remedy("Remove the old line from the secret file there, too."),
             Problem::Loopback { addr } => {
                 Words::fact(format!("Other machines cannot reach this node: its address {addr} is a loopback address."))
                     .remedy("Restart it with --listen or --advertise, and an IP address that the seeds can reach.")

@@ -178,6 +178,7 @@ fn samples() -> Vec<Problem> {
         Problem::HalfOpenElsewhere { names: some.clone() },
         Problem::TwoSecrets { lagging: some.clone() },
         Problem::TwoSecrets { lagging: Vec::new() },
+        Problem::TwoSecretsElsewhere { names: some.clone() },
         Problem::OneZone { zone: "cellar".to_owned() },
         Problem::SharedZones { count: 3, of: 48, zones: Some(2), wanted: 3 },
         Problem::SharedZones { count: 3, of: 48, zones: None, wanted: 3 },

@@ -483,7 +483,7 @@ pub const MAX_NOTICE_CODE: usize = 32;
 /// An upper bound of the size of a heartbeat without its header and its news.
 pub fn heartbeat_bytes(log: &[u64], notices: &[NoticeCode]) -> usize {
     let codes: usize = notices.iter().map(|(_, code)| 5 + code.len()).sum();
-    150 + 9 * log.len() + codes
+    153 + 9 * log.len() + codes
 }
 
 /// A heartbeat: a probe or its answer.
@@ -508,6 +508,9 @@ pub struct Heartbeat {
     /// releases do not send this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub plain: bool,
+    /// Whether the sender accepts older secrets beside its newest. Earlier releases do not send this.
+    #[serde(rename = "o", default, skip_serializing_if = "std::ops::Not::not")]
+    pub older_secrets: bool,
     /// Whether the sender's Redis front is turned off. Earlier releases do not send this.
     #[serde(rename = "r", default, skip_serializing_if = "std::ops::Not::not")]
     pub redis_off: bool,
