@@ -52,6 +52,10 @@ impl Control {
         };
         found.extend(self.outdated.problems(&self.core));
         let foreign = self.foreign_nodes.problems(&self.core);
+        // A stray node should join the other cluster, and not grow one of its own.
+        if foreign.iter().any(|problem| matches!(problem, Problem::OtherCluster { .. })) {
+            found.retain(|it| !matches!(it.problem, Problem::OnlyCopy { .. }));
+        }
         found.extend(foreign.into_iter().map(|problem| problem.of(Subject::Node)));
         found.extend(secrecy::problems(&self.core, members));
         found.extend(loopback(&self.core).map(|problem| problem.of(Subject::Node)));

@@ -71,15 +71,16 @@ impl ForeignNodes {
         let mut problems = self.other_clusters(core);
         problems
             .extend(of(Kind::Copy).take(1).map(|it| Problem::CopyOfMe { at: it.hello.card.addr }));
-        for (kind, is_member) in [(Kind::Stranger, false), (Kind::Misnamed, true)] {
-            problems.extend(of(kind).map(|Seen { hello, .. }| Problem::OtherClusterName {
-                name: hello.card.name.clone(),
-                addr: hello.card.addr,
-                theirs: hello.cluster_name.clone(),
-                ours: core.me.cluster_name().to_owned(),
-                is_member,
-            }));
-        }
+        // A node that has just joined has heard the other members while it was still outside.
+        let has_joined = |hello: &Hello| matches!(&core.phase, Phase::Member(it) if it.ring.member_by_id(hello.card.id).is_some());
+        let misnamed = of(Kind::Stranger).chain(of(Kind::Misnamed));
+        problems.extend(misnamed.map(|Seen { kind, hello, .. }| Problem::OtherClusterName {
+            name: hello.card.name.clone(),
+            addr: hello.card.addr,
+            theirs: hello.cluster_name.clone(),
+            ours: core.me.cluster_name().to_owned(),
+            is_member: *kind == Kind::Misnamed || has_joined(hello),
+        }));
         problems
     }
 

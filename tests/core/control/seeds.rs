@@ -142,6 +142,7 @@ fn a_wiped_node_without_seeds_says_that_it_is_not_the_member_that_it_was() {
     assert!(net.machine(0).is_in_place_of_member() && !net.machine(1).is_in_place_of_member());
     let advice = finding(&net, 0, "other-cluster").expect("it is reported").next;
     assert!(advice.contains("stop 10.0.0.1:7400,"), "{advice}");
+    assert!(finding(&net, 0, "only-copy").is_none(), "adding nodes would be the contrary advice");
 }
 
 #[test]
@@ -218,6 +219,31 @@ fn a_cluster_name_keeps_a_node_out_and_both_sides_say_so() {
     config.cluster = Some("test".to_owned());
     let refused = Control::new(config, net.nodes[0].disk.clone(), 1).expect_err("another name");
     assert!(refused.0.contains("belongs to cluster \"shop\""), "{refused}");
+}
+
+#[test]
+fn a_node_that_joins_while_the_cluster_is_being_named_keeps_no_member_out() {
+    let mut net = Net::cluster(7, 3);
+    await_one_cluster(&mut net);
+    restart_in(&mut net, 0, Some("shop"));
+    net.run(5.0);
+    let new = net.add(&[0]);
+    // The unnamed members call the new node before it is admitted.
+    for place in [1, 2] {
+        let seed = net.nodes[new].config.advertise;
+        net.nodes[place].config.seeds.push(seed.into());
+        restart_in(&mut net, place, None);
+    }
+    restart_in(&mut net, new, Some("shop"));
+    let mut was_member = false;
+    for _ in 0..300 {
+        net.run(0.1);
+        let is_member = net.machine(new).members().len() == 4;
+        was_member |= is_member;
+        let kept_out = finding(&net, new, "other-cluster-name").filter(|_| is_member);
+        assert!(kept_out.is_none(), "{kept_out:?}");
+    }
+    assert!(was_member);
 }
 
 #[test]
