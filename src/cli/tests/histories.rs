@@ -88,6 +88,7 @@ impl World {
         let view = View {
             me: number(0),
             ring,
+            renamed_ring: None,
             rolled_back: false,
             is_avoided: false,
             late: Vec::new(),

@@ -156,7 +156,8 @@ pub struct Settings {
     pub write: Consistency,
     /// The node's clock, in milliseconds since 1970.
     pub now_ms: u64,
-    /// The ring and this node's number in it, once the cluster changes TTLs by renewals.
+    /// The ring and this node's number in it, once the cluster changes TTLs by renewals. It has the
+    /// members' current names, as the answers of the shards do.
     pub switched_ring: Option<(Arc<Ring>, MemberNumber)>,
     /// The node's statistics, for `INFO`.
     pub figures: NodeStats,
@@ -235,10 +236,10 @@ impl Settings {
         // This runs for each command, so avoid touching the ring's reference count, which is shared
         // between threads.
         let is_new = known.as_ref().map(|(ring, _)| Arc::as_ptr(ring))
-            != view.map(|it| Arc::as_ptr(&it.ring));
+            != view.map(|it| Arc::as_ptr(it.ring_with_current_names()));
         if is_new {
             let switched = view.filter(|view| view.ring.has(Feature::Renewals));
-            *known = switched.map(|view| (Arc::clone(&view.ring), view.me));
+            *known = switched.map(|view| (Arc::clone(view.ring_with_current_names()), view.me));
         }
         is_new
     }

@@ -79,6 +79,7 @@ mod tests {
         let unserved = View {
             me: MemberNumber(1),
             ring,
+            renamed_ring: None,
             rolled_back: false,
             is_avoided: false,
             late: Vec::new(),

@@ -36,6 +36,8 @@ pub struct View {
     pub me: MemberNumber,
     /// The ring in force.
     pub ring: Arc<Ring>,
+    /// A copy of the ring with the members' current names, if any was restarted with another name.
+    pub renamed_ring: Option<Arc<Ring>>,
     /// Whether a member remembers more of this node's logs than they hold, so that durable data is
     /// missing.
     pub rolled_back: bool,
@@ -54,10 +56,18 @@ impl View {
         self.ring.replica_set(slot).contains(&self.me)
     }
 
+    /// The ring with the names that users know the members by. It must not be hashed, saved or sent.
+    #[inline]
+    pub fn ring_with_current_names(&self) -> &Arc<Ring> {
+        self.renamed_ring.as_ref().unwrap_or(&self.ring)
+    }
+
     /// The name of a member, or its number when the ring does not know it.
     pub fn name_of(&self, number: MemberNumber) -> String {
         let gone = || format!("member {number} (gone)");
-        self.ring.member(number).map_or_else(gone, |member| member.name.clone())
+        self.ring_with_current_names()
+            .member(number)
+            .map_or_else(gone, |member| member.name.clone())
     }
 
     /// Whether this node is still in the ring.

@@ -399,6 +399,7 @@ mod tests {
         View {
             me: MemberNumber(1),
             ring,
+            renamed_ring: None,
             rolled_back: false,
             is_avoided: false,
             late: Vec::new(),

@@ -299,7 +299,12 @@ fn members_behind_translated_addresses_learn_everything() {
     net.nodes[3].config.name = "renamed".to_owned();
     net.start(3);
     let told = |net: &Net| {
-        let named = |place: usize| net.machine(place).members()[3].name == "renamed";
+        // The view has the names that `explain` and the lists of missing members show.
+        let named = |place: usize| {
+            let member = &net.machine(place).members()[3];
+            let shown = net.nodes[place].view.as_ref().map(|view| view.name_of(member.number));
+            member.name == "renamed" && shown.as_deref() == Some("renamed")
+        };
         (0..count).all(named)
     };
     assert!(net.run_slices(20.0, told));

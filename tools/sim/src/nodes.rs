@@ -75,6 +75,7 @@ impl Nodes {
         View {
             me,
             ring,
+            renamed_ring: None,
             rolled_back: false,
             is_avoided: node.is_avoided,
             late: node.late.clone(),

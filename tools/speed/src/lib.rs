@@ -73,6 +73,7 @@ impl Nodes {
             let view = View {
                 me: MemberNumber(number),
                 ring: Arc::clone(&ring),
+                renamed_ring: None,
                 rolled_back: false,
                 is_avoided: false,
                 late: Vec::new(),

@@ -58,7 +58,8 @@ impl Core {
         if let Phase::Member(members) = &self.phase {
             // The shards must know, or they would go on with the previous ring.
             let (ring, peers) = (Arc::clone(ring), BTreeMap::new());
-            self.effects.push(Effect::Publish(View { ring, peers, ..members.view() }));
+            let view = View { ring, renamed_ring: None, peers, ..members.view() };
+            self.effects.push(Effect::Publish(view));
         }
         self.next_pull = self.me.now;
         self.phase = Phase::Left(Arc::clone(ring));

@@ -10,11 +10,12 @@
 //! decide which members are up.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::super::{Effect, Moved, Now, Route};
 use super::{Membership, RemoteMember};
-use crate::ring::{Epoch, Liveness as Opinion, MemberNumber, NodeId, Peer, Ring, View};
+use crate::ring::{Epoch, Liveness as Opinion, Member, MemberNumber, NodeId, Peer, Ring, View};
 use crate::wire::gossip::{DiskState, MemberState};
 
 /// The least time between two views that gossip causes, because a view is as long as the ring.
@@ -109,9 +110,15 @@ impl Membership {
         };
         let peers =
             self.others.iter().filter_map(|(number, known)| Some((*number, peer(*number, known)?)));
+        let is_renamed = |member: &Member| match self.others.get(&member.number) {
+            Some(known) => known.name != member.name,
+            None => member.number == self.me && self.local.name != member.name,
+        };
+        let any_is_renamed = self.ring.members.iter().any(is_renamed);
         View {
             me: self.me,
-            ring: std::sync::Arc::clone(&self.ring),
+            ring: Arc::clone(&self.ring),
+            renamed_ring: any_is_renamed.then(|| Arc::new(self.ring_with_current_names())),
             rolled_back: self.rolled_back,
             is_avoided: self.is_avoided(self.me),
             late: self.late_members(),
@@ -172,6 +179,7 @@ impl Membership {
         let view = self.view();
         let shown = PublishedView {
             epoch: self.ring.epoch,
+            renamed_ring: view.renamed_ring.clone(),
             rolled_back: view.rolled_back,
             is_avoided: view.is_avoided,
             late: view.late.clone(),
@@ -235,6 +243,7 @@ impl Membership {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct PublishedView {
     epoch: Epoch,
+    renamed_ring: Option<Arc<Ring>>,
     rolled_back: bool,
     is_avoided: bool,
     late: Vec<MemberNumber>,

@@ -152,6 +152,7 @@ fn is_cut_off(ring: &Ring, roster: &Roster) -> bool {
     let view = View {
         me: roster.me,
         ring: Arc::new(ring.clone()),
+        renamed_ring: None,
         rolled_back: false,
         is_avoided: false,
         late: Vec::new(),

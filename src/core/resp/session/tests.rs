@@ -285,6 +285,7 @@ fn with_feature(feature: Feature, is_replica: bool) -> (Model, Vec<String>) {
     let view = View {
         me: ring.members[0].number,
         ring,
+        renamed_ring: None,
         rolled_back: false,
         is_avoided: false,
         late: Vec::new(),

@@ -125,7 +125,7 @@ impl Explanation {
             slot: token.slot().number(),
             replicas: answers.iter().map(replica).collect(),
             missing,
-            names: view.ring.members.iter().map(|m| (m.number, m.name.clone())).collect(),
+            names: view.ring.members.iter().map(|m| (m.number, view.name_of(m.number))).collect(),
             owners,
         }
     }

@@ -335,6 +335,7 @@ impl Cluster {
         View {
             me: MemberNumber(node),
             ring: self.behind.get(&node).unwrap_or(&self.ring).clone(),
+            renamed_ring: None,
             rolled_back: false,
             is_avoided: false,
             late: Vec::new(),
