@@ -60,7 +60,7 @@ async fn wait_for_health(common: &Common, until: Instant) -> Result<Report, CliE
         match &answer {
             Ok(Report { status, .. })
                 if status.health == "healthy"
-                    && (!is_catching_up(status) || Instant::now() >= until) =>
+                    && (is_settled(status) || Instant::now() >= until) =>
             {
                 let cluster = status.cluster_id.clone();
                 first = first.or_else(|| next.map(|asked| (asked, cluster)));
@@ -82,6 +82,12 @@ async fn wait_for_health(common: &Common, until: Instant) -> Result<Report, CliE
         }
         rt::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Whether waiting longer would not improve the report. Just after founding, a member can be up
+/// before its connections are open, and its keys would then be missing from the counts.
+fn is_settled(status: &Status) -> bool {
+    status.missing.is_empty() && !is_catching_up(status)
 }
 
 /// Whether a replica that was added or restored is still catching up, so that the cluster could not
@@ -116,7 +122,10 @@ mod tests {
     fn a_healthy_cluster_is_awaited_until_it_can_do_without_another_member() {
         let moves = vec!["n4 is catching up".to_owned()];
         let status = Status { members: 3, copies: 3, survives: 0, moves, ..Status::default() };
-        assert!(is_catching_up(&status));
+        assert!(is_catching_up(&status) && !is_settled(&status));
+        let caught_up = Status { survives: 1, ..status.clone() };
+        assert!(is_settled(&caught_up));
+        assert!(!is_settled(&Status { missing: vec!["bob".to_owned()], ..caught_up }));
         assert!(!is_catching_up(&Status { survives: 1, ..status.clone() }));
         assert!(!is_catching_up(&Status { members: 2, ..status.clone() }), "it never could");
         assert!(!is_catching_up(&Status { moves: Vec::new(), ..status }), "nothing will change");
