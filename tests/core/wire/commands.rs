@@ -349,6 +349,26 @@ fn a_batch_has_deltas_and_only_those_of_its_key() {
 }
 
 #[test]
+fn a_transaction_that_is_too_large_for_a_request_is_not_called_a_value() {
+    use ringdove::wire::{Action, TRANSACTION_MEMBERS_MAX, Transaction, TransactionStep};
+
+    let check = |puts: usize| {
+        let mut transaction = Transaction::new("serial:bank");
+        let put = TransactionStep::Put(vec![0; 64].into(), Some(1_000));
+        transaction.steps.extend((0..puts).map(|at| (format!("account:{at}").into(), put.clone())));
+        match transaction.operation("").expect("it is valid").action {
+            Action::Commands(commands) => commands.check_limits(),
+            other => panic!("{other:?}"),
+        }
+    };
+    assert_eq!(check(TRANSACTION_MEMBERS_MAX), Ok(()));
+    assert!(matches!(
+        check(2 * TRANSACTION_MEMBERS_MAX),
+        Err(FailureReason::SerialTooLarge { .. })
+    ));
+}
+
+#[test]
 fn the_limits_name_what_is_too_large() {
     let check = |name: usize, values: &[usize]| {
         let field = |len: &usize| (vec![0; name].into(), Content::Bytes(vec![0; *len].into()));

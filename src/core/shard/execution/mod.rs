@@ -49,9 +49,6 @@ use cold_values::{Done, Restart};
 /// larger, so that most keys are deleted at once. The others follow each other closely, and a
 /// request for another key waits for several of them.
 const LATER_STEP_MAX: usize = 128;
-/// The bytes of a result besides its data. A transaction has so few commands that the other half of
-/// the frame makes up for any error.
-const TRANSACTION_RESULT_OVERHEAD: usize = 64;
 
 /// The deadline of a collection that is ended (`serial_expiry`), in milliseconds since 1970.
 const ENDED_AT: u64 = 1;
@@ -316,9 +313,8 @@ impl<'a> Execution<'a> {
 
     /// What a result counts toward the size of the answer.
     fn size_in_answer(&self, result: &CommandResult) -> usize {
-        // The generous estimate would let many small results separate the writes of a transaction.
         match self.request.is_transaction {
-            true => TRANSACTION_RESULT_OVERHEAD + result.data_size(),
+            true => result.size_in_transaction(),
             false => result.size(),
         }
     }

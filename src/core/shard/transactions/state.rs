@@ -111,7 +111,7 @@ impl Transaction {
             {
                 (state.version, state.context) = (None, Bytes::new());
             }
-            self.answer_bytes += result.size();
+            self.answer_bytes += result.size_in_transaction();
             if self.answer_bytes <= limit_bytes {
                 self.results[place] = result;
             }

@@ -29,6 +29,11 @@ pub const TRANSACTION_MEMBERS_MAX: usize = 16_384;
 /// Upper bounds of what a command, and each of its members, adds to a frame.
 const COMMAND_OVERHEAD: usize = 256;
 pub(crate) const MEMBER_OVERHEAD: usize = 32;
+/// The same for the commands that surround each write of a transaction, whose fields are short.
+const SHORT_COMMAND_OVERHEAD: usize = 32;
+/// The bytes of a transaction's result besides its data. A transaction has so few commands that the
+/// other half of the frame makes up for any error.
+const TRANSACTION_RESULT_OVERHEAD: usize = 64;
 
 /// Commands for one key, which run in order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -520,11 +525,24 @@ impl Commands {
             return Err(FailureReason::MemberTooLong { bytes, limit_bytes: MEMBER_BYTES_MAX });
         }
         let largest = commands.flat_map(Command::value_sizes).max().unwrap_or(0);
-        let sizes = [(largest, VALUE_BYTES_MAX), (self.size(), COMMANDS_BYTES_MAX)];
-        match sizes.into_iter().find(|(bytes, limit)| bytes > limit) {
-            Some((bytes, limit_bytes)) => Err(FailureReason::ValueTooLarge { bytes, limit_bytes }),
-            None => Ok(()),
+        if largest > VALUE_BYTES_MAX {
+            return Err(FailureReason::ValueTooLarge {
+                bytes: largest,
+                limit_bytes: VALUE_BYTES_MAX,
+            });
         }
+        let bytes = self.size();
+        if bytes <= COMMANDS_BYTES_MAX {
+            return Ok(());
+        }
+        Err(match self.commands.iter().any(|it| matches!(it, Command::UseKey(_))) {
+            // A serial operation may write half a frame.
+            true => FailureReason::SerialTooLarge {
+                limit_members: TRANSACTION_MEMBERS_MAX,
+                limit_bytes: COMMANDS_BYTES_MAX / 2,
+            },
+            false => FailureReason::ValueTooLarge { bytes, limit_bytes: COMMANDS_BYTES_MAX },
+        })
     }
 }
 
@@ -726,7 +744,11 @@ impl Command {
 
     /// An upper bound of the command's bytes in a frame.
     pub fn size(&self) -> usize {
-        COMMAND_OVERHEAD + self.data_size()
+        let overhead = match self {
+            Command::UseKey(_) | Command::Read { .. } => SHORT_COMMAND_OVERHEAD,
+            _ => COMMAND_OVERHEAD,
+        };
+        overhead + self.data_size()
     }
 
     /// An upper bound of the bytes of the command's members and values.
@@ -774,6 +796,12 @@ impl CommandResult {
     /// An upper bound of the result's bytes in a frame.
     pub fn size(&self) -> usize {
         COMMAND_OVERHEAD + self.data_size()
+    }
+
+    /// What the result counts toward the answer of a transaction, where the generous estimate of
+    /// [`CommandResult::size`] would leave no room for many small results.
+    pub(crate) fn size_in_transaction(&self) -> usize {
+        TRANSACTION_RESULT_OVERHEAD + self.data_size()
     }
 
     /// An upper bound of the bytes of the result's members and values.

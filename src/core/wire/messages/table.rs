@@ -263,6 +263,9 @@ impl Request {
                 }
                 Action::Watch(_) => Some(switch(Feature::Serial, "watch a key")),
                 Action::Renew(_) => Some(switch(Feature::Renewals, "renew a TTL")),
+                Action::Commands(commands) if commands.is_transaction => {
+                    Some(switch(Feature::Types, "run transactions"))
+                }
                 Action::Commands(_) => {
                     Some(switch(Feature::Types, "run commands on counters and collections"))
                 }
