@@ -11,6 +11,7 @@ pub(crate) fn crc32c(bytes: &[u8]) -> u32 {
 }
 
 /// The checksum of the bytes whose checksum is `crc`, followed by `bytes`.
+#[inline]
 pub(crate) fn crc32c_append(crc: u32, bytes: &[u8]) -> u32 {
     #[cfg(target_arch = "x86_64")]
     if bytes.len() <= short::BYTES_MAX

@@ -136,7 +136,7 @@ impl<'a> Reader<'a> {
 
     /// An unsigned LEB128 varint. Only the shortest form is accepted, so that each number has one
     /// encoding.
-    #[inline]
+    #[inline(always)]
     pub fn varint(&mut self) -> Result<u64, Malformed> {
         // Most varints have one or two bytes, so decode those without a loop.
         let (value, rest) = match self.rest {
@@ -150,6 +150,8 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
+    // Inlined, this would make `varint` too large to be inlined itself.
+    #[inline(never)]
     fn long_varint(&mut self) -> Result<u64, Malformed> {
         let mut value = 0u64;
         for shift in (0..64).step_by(7) {

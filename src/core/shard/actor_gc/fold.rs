@@ -96,6 +96,13 @@ impl Folding {
         if let Some((_, _, newest)) = known.filter(|(_, _, newest)| epoch <= *newest) {
             return *newest;
         }
+        self.cache_newest(from, class, epoch)
+    }
+
+    /// Kept out of line, so that the lookup in the cache is inlined into the fast path.
+    #[cold]
+    #[inline(never)]
+    fn cache_newest(&mut self, from: MemberNumber, class: u16, epoch: Epoch) -> Epoch {
         let newest = self.look_up_newest(from, class, epoch);
         self.epoch_cache.retain(|latest| (latest.0, latest.1) != (from, class));
         self.epoch_cache.insert(0, (from, class, newest));
@@ -123,6 +130,7 @@ impl Folding {
 impl Shard {
     /// Notes that a member's frame for this slot names `epoch`. Returns the newest ring that the
     /// member's shard of the slot is known to have had.
+    #[inline]
     pub(in crate::shard) fn newest_ring_of(
         &mut self,
         from: MemberNumber,

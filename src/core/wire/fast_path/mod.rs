@@ -168,7 +168,7 @@ impl<'a> MessageRef<'a> {
     }
 
     /// The token of the message's key, if it names one.
-    #[inline]
+    #[inline(always)]
     pub fn token(&self) -> Option<Token> {
         self.key().map(Token::of_bytes)
     }
