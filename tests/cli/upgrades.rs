@@ -83,6 +83,10 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
     redis.write_all(b"INCR k\r\nQUIT\r\n").expect("sent");
     let early = std::io::read_to_string(redis).expect("text");
     assert!(early.starts_with("-ERR") && early.contains("ringdove status"), "{early}");
+    let mut redis = TcpStream::connect(&bob.addr).expect("it listens");
+    redis.write_all(b"MULTI\r\nSET a 1\r\nEXEC\r\nQUIT\r\n").expect("sent");
+    let early = std::io::read_to_string(redis).expect("text");
+    assert!(early.contains("cannot run transactions yet"), "{early}");
     let early = bob.run(&["set", "add", "tags", "tea"]).with(7).err;
     assert!(early.contains("counters and collections yet"), "{early}");
 
