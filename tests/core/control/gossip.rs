@@ -302,7 +302,10 @@ fn members_behind_translated_addresses_learn_everything() {
         // The view has the names that `explain` and the lists of missing members show.
         let named = |place: usize| {
             let member = &net.machine(place).members()[3];
-            let shown = net.nodes[place].view.as_ref().map(|view| view.name_of(member.number));
+            let shown = net.nodes[place]
+                .view
+                .as_ref()
+                .map(|view| view.name_of(MemberNumber(member.number)));
             member.name == "renamed" && shown.as_deref() == Some("renamed")
         };
         (0..count).all(named)

@@ -231,7 +231,7 @@ fn a_node_that_joins_while_the_cluster_is_being_named_keeps_no_member_out() {
     // The unnamed members call the new node before it is admitted.
     for place in [1, 2] {
         let seed = net.nodes[new].config.advertise;
-        net.nodes[place].config.seeds.push(seed.into());
+        net.nodes[place].config.seeds.push(seed.to_string());
         restart_in(&mut net, place, None);
     }
     restart_in(&mut net, new, Some("shop"));
