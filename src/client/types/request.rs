@@ -59,6 +59,7 @@ pub(crate) struct Terms {
 pub(crate) struct PagedResults {
     pub(crate) all: Results,
     /// The number of requests that they took. Other clients may have written between two of them.
+    #[cfg_attr(not(feature = "cli"), allow(dead_code))]
     pub(crate) pages: usize,
 }
 

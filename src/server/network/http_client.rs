@@ -63,12 +63,14 @@ struct Connection {
 }
 
 /// The body of a response that is passed on as it arrives. Dropping it closes its connection.
+#[cfg(feature = "cli")]
 #[derive(Debug)]
 pub(in crate::server) struct StreamedBody {
     body: Incoming,
     _connection: Connection,
 }
 
+#[cfg(feature = "cli")]
 impl StreamedBody {
     /// The next bytes. `None` at the end, after an error, and if nothing arrives within `limit`.
     pub(in crate::server) async fn next(&mut self, limit: Duration) -> Option<Bytes> {
@@ -101,6 +103,7 @@ impl HttpClient {
 
     /// Like [`HttpClient::send`], but returns when the head of the response has arrived. The
     /// request gets a connection of its own.
+    #[cfg(feature = "cli")]
     pub(in crate::server) async fn open_stream(
         to: SocketAddr,
         credentials: Option<&Credentials>,
