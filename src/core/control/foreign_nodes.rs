@@ -103,12 +103,11 @@ impl ForeignNodes {
             foreign.map(|seen| (seen.hello.cluster(), ClusterSeen::of(&seen.hello))).collect();
         // All sides must give the same advice, also if there are more than two.
         let related = clusters.values().filter(|theirs| theirs.may_be_merged_with(&ours));
-        let kept =
-            related.chain([&ours]).max_by_key(|it| it.weight()).map_or(ours.addr, |it| it.addr);
+        let kept = related.chain([&ours]).max_by_key(|it| it.weight()).unwrap_or(&ours);
         let problem = |theirs: &ClusterSeen| Problem::OtherCluster {
             theirs: Box::new(theirs.clone()),
             ours: Box::new(ours.clone()),
-            kept,
+            kept: Box::new(kept.clone()),
         };
         // Nothing more can be learnt from a node with another secret.
         let is_locked_out = |addr: &SocketAddr| {

@@ -146,6 +146,25 @@ fn a_wiped_node_without_seeds_says_that_it_is_not_the_member_that_it_was() {
 }
 
 #[test]
+fn the_advice_to_merge_gives_a_node_the_name_of_the_cluster_that_is_kept() {
+    for (kept, stray, flags) in
+        [(Some("shop"), None, " --cluster shop`,"), (None, Some("shop"), "` and no `--cluster`,")]
+    {
+        let mut net = Net::cluster(7, 3);
+        await_one_cluster(&mut net);
+        (0..3).for_each(|place| restart_in(&mut net, place, kept));
+        let alone = net.add(&[]);
+        restart_in(&mut net, alone, stray);
+        net.run(10.0);
+        net.nodes[alone].config.seeds.push(addr(0).to_string());
+        restart_in(&mut net, alone, stray);
+        net.run(15.0);
+        let advice = finding(&net, alone, "other-cluster").expect("it is reported").next;
+        assert!(advice.contains(&format!("`--seeds {}{flags}", addr(0))), "{advice}");
+    }
+}
+
+#[test]
 fn two_clusters_are_reported_after_hours_with_their_sizes_and_one_way_out() {
     let mut net = behind_one_name(6, 7);
     let sides = [0..3, 3..7];

@@ -57,20 +57,26 @@ impl ClusterSeen {
         }
     }
 
-    /// How to move this cluster's keys and nodes into the cluster at `kept`.
-    pub(super) fn merge_into(&self, kept: SocketAddr) -> String {
+    /// How to move this cluster's keys and nodes into the cluster `kept`.
+    pub(super) fn merge_into(&self, kept: &ClusterSeen) -> String {
         let addr = self.addr;
-        let (from, to) = (shell::addr(addr), shell::addr(kept));
+        let (from, to) = (shell::addr(addr), shell::addr(kept.addr));
+        // A new node is admitted only if it has the cluster's name.
+        let flags = match (kept.name.as_str(), self.name.as_str()) {
+            ("", "") => format!("`--seeds {to}`"),
+            ("", _) => format!("`--seeds {to}` and no `--cluster`"),
+            (name, _) => format!("`--seeds {to} {}`", shell::option("--cluster", name)),
+        };
         if self.size.is_some_and(|size| size.members == 1) {
             format!(
-                "Unless a seed is wrong: stop {addr}, move its directory away, start it with `--seeds {to}`, \
+                "Unless a seed is wrong: stop {addr}, move its directory away, start it with {flags}, \
                  then `ringdove import OLD-DIRECTORY --endpoint {to}`."
             )
         } else {
             format!(
                 "Unless a seed is wrong: stop writes to {addr}'s cluster, `ringdove export --endpoint {from} \
                  >keys.jsonl`, `ringdove import keys.jsonl --endpoint {to}`, stop its nodes, start them empty with \
-                 `--seeds {to}`."
+                 {flags}."
             )
         }
     }

@@ -71,7 +71,7 @@ pub(in crate::control) enum Problem {
     UnusableAddress { name: String, addr: SocketAddr, why: JoinRefusal, is_member: bool },
     /// There is a second cluster where there should be one. A merge would keep the cluster of the
     /// member at `kept`.
-    OtherCluster { theirs: Box<ClusterSeen>, ours: Box<ClusterSeen>, kept: SocketAddr },
+    OtherCluster { theirs: Box<ClusterSeen>, ours: Box<ClusterSeen>, kept: Box<ClusterSeen> },
     /// A seed leads to a node that is not a member, and does not have this node's secret.
     SeedWithOtherSecret { addr: SocketAddr },
     /// A member, or a node that calls this one, has another cluster name.

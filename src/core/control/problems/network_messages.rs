@@ -17,8 +17,8 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
             };
             let remedy = match theirs.may_be_merged_with(ours) {
                 false => "Correct this node's seeds, or their DNS records.".to_owned(),
-                true if theirs.addr == *kept => ours.merge_into(*kept),
-                true => theirs.merge_into(*kept),
+                true if theirs.addr == kept.addr => ours.merge_into(kept),
+                true => theirs.merge_into(kept),
             };
             [
                 format!(
