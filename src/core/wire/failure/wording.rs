@@ -111,11 +111,12 @@ impl FailureReason {
             ),
             Self::SerialTooLarge { limit_members, limit_bytes } => full(
                 format!(
-                    "a serial operation may visit at most {limit_members} members, and write {} MiB",
-                    limit_bytes >> 20
+                    "a serial operation may visit at most {limit_members} members, write {mib} MiB, and \
+                     answer with {mib} MiB",
+                    mib = limit_bytes >> 20
                 ),
                 NOT_DONE,
-                "change less at once, and delete a large key by itself; in an ordinary bucket a write without a condition has no such limit",
+                "read or change less at once, and delete a large key by itself; a transaction has room for about 10000 puts, and across slots for half the limits in each; in an ordinary bucket a write without a condition has no such limit",
             ),
             Self::ScriptAbandoned { cause } => full(
                 cause.to_string(),
