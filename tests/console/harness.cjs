@@ -23,7 +23,7 @@ function workspace(t) {
       return execFileSync(process.env.RINGDOVE, args, { env, input, stdio: 'pipe', maxBuffer: 64 << 20 });
     } catch (error) {
       // A command gives a handshake three seconds, which a busy machine can exceed.
-      if (attempts === 1 || !/no answer within.*\nstate: nothing was sent/.test(error.message)) throw error;
+      if (attempts === 1 || !/no answer within.*nothing was sent/s.test(error.message)) throw error;
       return run(args, input, attempts - 1);
     }
   };
