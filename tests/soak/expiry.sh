@@ -45,7 +45,16 @@ for client in $(seq $CLIENTS); do
 done
 
 # metric PORT NAME
-metric() { curl --silent --show-error --fail "127.0.0.1:$1/metrics" | awk -v name="$2" '$1 == name { print $2 }'; }
+metric() {
+    local value
+    # A busy node can answer without the gauges of its shards, and the shell would take a missing value for 0.
+    for _ in $(seq 10); do
+        value=$(curl --silent --show-error --fail "127.0.0.1:$1/metrics" | awk -v name="$2" '$1 == name { print $2 }')
+        [ -z "$value" ] || { echo "$value"; return; }
+    done
+    echo "the node at port $1 does not report $2" >&2
+    return 1
+}
 written() {
     redis-cli -p "${PORTS[0]}" info commandstats | sed -n "s/^cmdstat_\(set\|incr\):calls=\([0-9]*\).*/\2/p"
 }
@@ -59,7 +68,8 @@ while [ $((SECONDS - began)) -lt "$seconds" ]; do
     percent=$((stored * 100 / (rate * TTL + 1)))
     if [ "$load" = history ]; then
         # A version is needed for its TTL, the period and a second of clock skew.
-        stored=$(($(metric "${PORTS[0]}" ringdove_history_bytes) / VERSION_BYTES))
+        bytes=$(metric "${PORTS[0]}" ringdove_history_bytes)
+        stored=$((bytes / VERSION_BYTES))
         percent=$((stored * 100 / (rate * (2 * TTL + 1) + 1)))
     fi
     echo "$((SECONDS - began)) s: $rate keys/s, $stored stored, $percent % of the live ones," \
