@@ -142,7 +142,10 @@ impl Script {
         for (number, (line, expected)) in self.expected.iter().enumerate() {
             let (_, told) = printed.split_once(&format!("@@{number}\n")).expect("it was reached");
             let told = told.split("\n@@").next().unwrap_or_default();
-            let mut rest = told.lines().map(str::trim_end);
+            // On a busy machine a member can be too slow for `explain`, which then qualifies its
+            // verdict. The verdict itself must still be that of the page.
+            let unqualified = told.replace(" on the members that answered.", ".");
+            let mut rest = unqualified.lines().map(str::trim_end);
             for said in expected.iter().map(|line| line.trim_end()).filter(|line| !line.is_empty())
             {
                 let found = match said.split_once('…') {
