@@ -10,7 +10,7 @@
 //! A shard may also retire the node's own actor ID. The other shards of the node then follow
 //! ([`retirement_notices`]).
 //!
-//! Not here: any decision (`shard/actor_gc`, `control/actor_gc.rs`).
+//! Not here: any decision (`shard/actor_gc`, `control/leader/actor_gc.rs`).
 //!
 //! [`ControlEvent::ActorsSeen`]: super::queues::control_mailbox::ControlEvent::ActorsSeen
 //! [`ControlEvent::RetirementVotes`]: super::queues::control_mailbox::ControlEvent::RetirementVotes

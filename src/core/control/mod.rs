@@ -3,8 +3,8 @@
 //!
 //! Three kinds of knowledge are kept apart:
 //!
-//! - *Liveness* is what members learn of each other by heartbeats and gossip (`membership`). It may
-//!   change at any time.
+//! - *Liveness* is what members learn of each other by heartbeats and `gossip`. It may change at
+//!   any time.
 //! - The *ring* is decided once per epoch. The first ring needs the unanimous vote of its founders
 //!   (`founding`).
 //! - Which replicas answer quickly at the moment is left to the shards.
@@ -14,12 +14,27 @@
 //! begins to send heartbeats.
 //!
 //! Each later ring is decided by Paxos among the members of the previous ring (`register`). The
-//! leader is the oldest member that is up and can get a ring decided (`leadership`), and it makes
-//! the proposals (`ring_driver`). A node whose seeds are already in a cluster joins it (`core::joiners`). A
-//! node that the ring no longer names has left.
+//! `leader` makes the proposals. It is the oldest member that is up and can get a ring decided. A
+//! node whose seeds are already in a cluster joins it (`core::joiners`). A node that the ring no
+//! longer names has left.
 //!
-//! The leader also retires actor IDs once every member has fenced them (`actor_gc`), and switches
-//! the cluster to a newer protocol once every member speaks it (`upgrade`).
+//! A module uses only modules below it in this table:
+//!
+//! | module | job |
+//! |---|---|
+//! | `routing` | hands each event to the parts that it concerns |
+//! | `reports` | answers questions about the cluster, and changes nothing |
+//! | `recovery` | brings restored, copied and damaged nodes back |
+//! | `discovery` | finds the nodes that gossip does not reach |
+//! | `leader` | drives rebalancing and all other ring changes |
+//! | `problems` | the kinds of problems, and their messages |
+//! | `core` | the state that all parts share |
+//! | `founding` | gets a node its first ring |
+//! | `gossip` | membership and failure detection |
+//! | `local_node` | this node's identity, seeds and hellos |
+//! | `ring_analysis` | shares, zones and progress, as the rings show them |
+//! | `event`, `state` | the inputs and outputs; the options and the saved state |
+//! | `register` | Paxos |
 //!
 //! ```text
 //! event ─▶ Control ─▶ RingDriver ─▶ ChangeRequests, ActorGc ─▶ Leadership ─▶ Core
@@ -28,8 +43,7 @@
 //! ```
 //!
 //! Each part owns its state and calls only the parts to its right. All are handed the `Core`, which
-//! has the register, the phase and the effects. `find_problems`, `status` and `planning` answer
-//! questions and change nothing.
+//! has the register, the phase and the effects.
 //!
 //! Invariants: [`Control::step`] is deterministic. It waits for nothing, reads no clock, and draws
 //! randomness only from its seeded generator. There is one ring per cluster and epoch. No timeout
@@ -38,50 +52,20 @@
 //! Sockets, DNS and files are in `server`. The data plane (`shard`) learns of the cluster through a
 //! [`View`].
 
-mod actor_gc;
-mod availability;
-mod change_requests;
-mod clocks;
 mod core;
-mod detach;
+mod discovery;
 mod event;
-mod find_problems;
-mod foreign_nodes;
 mod founding;
-mod ignored;
-mod last_copy;
-mod leadership;
+mod gossip;
+mod leader;
 mod local_node;
-mod member_names;
-mod membership;
-mod notice;
-mod outdated;
-mod pacing;
-mod placement;
-mod plan_warnings;
-mod planning;
-mod predecessor;
 mod problems;
-mod proposal;
-mod rebalancing;
-mod recent_nodes;
+mod recovery;
 pub mod register;
-mod ring_driver;
-mod roll_call;
-mod roster;
+mod reports;
+mod ring_analysis;
 mod routing;
-mod secrecy;
-mod seed_calls;
-mod seeds;
-mod shares;
 mod state;
-mod status;
-mod step_times;
-mod succession;
-mod unreadable;
-mod upgrade;
-mod watchdog;
-mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -91,26 +75,28 @@ use crate::ring::{MemberNumber, NodeId, Ring, View};
 use crate::wire::RecoveryState;
 use crate::wire::gossip::Claim;
 
-use actor_gc::ActorGc;
-use change_requests::ChangeRequests;
 use core::{Core, Phase, RingEvent};
-use foreign_nodes::ForeignNodes;
-use leadership::Leadership;
-use outdated::Outdated;
-use ring_driver::RingDriver;
-use seed_calls::SeedCalls;
-use succession::Succession;
+use discovery::foreign_nodes::ForeignNodes;
+use discovery::outdated::Outdated;
+use discovery::seed_calls::SeedCalls;
+use leader::actor_gc::ActorGc;
+use leader::change_requests::ChangeRequests;
+use leader::leadership::Leadership;
+use leader::ring_driver::RingDriver;
+use local_node::notice;
+use recovery::succession::Succession;
+use reports::clocks;
 
 pub use event::{Ask, Dialled, Effect, Event, Now, Outcome, Route, Secrecy};
-pub use last_copy::OtherReplicas;
-pub use membership::{CLOCK_TOLERANCE_MS, Ignored};
-pub use notice::{Notice, Severity};
-pub use planning::Draft;
+pub use gossip::watchdog::{Activity, Watchdog};
+pub use gossip::{CLOCK_TOLERANCE_MS, Ignored};
+pub use leader::planning::Draft;
+pub use local_node::notice::{Notice, Severity};
 pub use problems::SECURE;
-pub use proposal::Proposal;
-pub use roll_call::RollCall;
+pub use recovery::last_copy::OtherReplicas;
+pub use recovery::roll_call::RollCall;
+pub use state::proposal::Proposal;
 pub use state::{ConfigError, ControlConfig, ControlState, Former, Moved, Predecessor, unusable};
-pub use watchdog::{Activity, Watchdog};
 
 /// An event that comes this much later than the next tick was due shows that this node was paused.
 const PAUSE_THRESHOLD: Duration = Duration::from_millis(500);
@@ -262,7 +248,7 @@ impl Control {
         }
     }
 
-    /// Fills in the addresses of nodes that will found the next ring, which only `succession`
+    /// Fills in the addresses of nodes that will found the next ring, which only `Succession`
     /// knows.
     fn fill_in_addresses(&mut self) {
         for effect in &mut self.core.effects {
@@ -400,7 +386,7 @@ impl Control {
     }
 
     /// This node's ID. It can change while a cluster is being founded, and when this node gives it
-    /// up (`succession`).
+    /// up (`recovery::succession`).
     pub fn id(&self) -> NodeId {
         self.core.me.state.id
     }

@@ -3,11 +3,14 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use super::Control;
 use super::core::Phase;
+use super::discovery::outdated;
 use super::event::{Ask, Effect, Outcome};
 use super::founding::{Decision, Pending};
-use super::membership::Ignored;
-use super::{Control, outdated, succession, upgrade};
+use super::gossip::Ignored;
+use super::leader::upgrade;
+use super::recovery::succession;
 use crate::ring::{NodeId, Ring};
 use crate::wire::control::ControlMessage;
 use crate::wire::datagram::{Datagram, FoundingStage, Hello};

@@ -3,7 +3,7 @@
 //! Membership protocols have fallen into the same traps again and again. Each has tests here:
 //!
 //! 1. Ghosts: removed nodes return, or never go. `traps::ghosts`, and `ghosts` in the module
-//!    `control::membership`.
+//!    `control::gossip`.
 //! 2. A restart loses to old claims that the node is down. `gossip::mass_restart`.
 //! 3. A network partition outlasts the memory of the other side. `gossip::long_split`,
 //!    `gossip::a_split_of_sixty_heals`.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use super::{Core, Phase, RingEvent};
 use crate::control::event::Effect;
-use crate::control::membership::Membership;
+use crate::control::gossip::Membership;
 use crate::control::register::Output;
 use crate::ring::{NodeId, SLOTS};
 use crate::wire::control::{ControlMessage, RingId};

@@ -18,15 +18,15 @@ use rand::{RngExt, SeedableRng};
 
 use super::event::{Effect, Now, Secrecy};
 use super::founding::Founding;
-use super::ignored::IgnoredDatagrams;
+use super::gossip::ignored::IgnoredDatagrams;
+use super::gossip::{Ignored, Membership, RemoteMember};
 use super::local_node::LocalNode;
-use super::membership::{Ignored, Membership, RemoteMember};
-use super::notice::Notice;
-use super::rebalancing::Rebalancing;
+use super::local_node::notice::Notice;
+use super::local_node::seeds::Seeds;
 use super::register::{Register, quorum};
-use super::seeds::Seeds;
+use super::ring_analysis::progress_estimate::ProgressEstimate;
+use super::ring_analysis::step_times::StepTimes;
 use super::state::{ControlConfig, ControlState};
-use super::step_times::StepTimes;
 use crate::ring::{Member, MemberNumber, NodeId, Ring};
 use crate::wire::RecoveryState;
 use crate::wire::control::ControlMessage;
@@ -98,7 +98,7 @@ pub(super) struct Core {
     pub(super) joiners: BTreeMap<NodeId, Joiner>,
     /// When each changing partition entered its current step.
     pub(super) step_times: StepTimes,
-    pub(super) rebalancing: Rebalancing,
+    pub(super) progress: ProgressEstimate,
     /// The hashes of the founding vote and its ring, for founders that have not learnt the result
     /// yet.
     founded: (u64, u64),
@@ -154,7 +154,7 @@ impl Core {
             ignored: IgnoredDatagrams::default(),
             joiners: BTreeMap::new(),
             step_times: StepTimes::default(),
-            rebalancing: Rebalancing::default(),
+            progress: ProgressEstimate::default(),
             founded,
             first_ring_from: None,
             member_since: Duration::ZERO,

@@ -8,9 +8,9 @@ use rand::RngExt;
 use super::{Core, PULL_INTERVAL, Phase};
 use crate::control::event::Effect;
 use crate::control::founding::{Founding, Pending};
-use crate::control::membership::{LocalMember, Membership};
-use crate::control::notice::codes;
-use crate::control::proposal::Proposal;
+use crate::control::gossip::{LocalMember, Membership};
+use crate::control::local_node::notice::codes;
+use crate::control::state::proposal::Proposal;
 use crate::ring::{Ring, View};
 use crate::wire::control::ControlMessage;
 use crate::wire::gossip::DiskState;
@@ -20,7 +20,7 @@ impl Core {
     pub(in crate::control) fn adopt(&mut self, ring: &Arc<Ring>) -> Option<Arc<Ring>> {
         self.joiners.retain(|id, _| ring.member_by_id(*id).is_none());
         self.step_times.on_ring_adopted(ring, self.me.now);
-        self.rebalancing.on_ring_adopted(ring, self.me.now);
+        self.progress.on_ring_adopted(ring, self.me.now);
         // The new ring may allow the next step at once, so do not wait for the timer.
         self.next_ring_check = self.me.now;
         let before = match &mut self.phase {
@@ -147,7 +147,7 @@ impl Core {
         self.member_since = self.me.now;
         let (moved, seed) = (&self.me.state.moved, self.random.random());
         self.step_times.on_ring_adopted(ring, self.me.now);
-        self.rebalancing.on_ring_adopted(ring, self.me.now);
+        self.progress.on_ring_adopted(ring, self.me.now);
         let members =
             Membership::new((**ring).clone(), moved, voice, seed, self.me.now, &mut self.effects);
         self.phase = Phase::Member(Box::new(members));

@@ -36,8 +36,8 @@ use rand::rngs::ChaCha8Rng;
 
 use super::event::{Effect, Now};
 use super::local_node::LocalNode;
-use super::proposal::Proposal;
 use super::state::ControlState;
+use super::state::proposal::Proposal;
 use crate::ring::{ClusterId, NodeId, Ring};
 use crate::rules::{Rule, holds};
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello};

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use super::founders::{Obstacle, Survey};
 use crate::control::event::Dialled;
-use crate::control::seeds::Lookup;
+use crate::control::local_node::seeds::Lookup;
 use crate::shell;
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
 

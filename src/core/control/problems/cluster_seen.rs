@@ -4,7 +4,7 @@
 
 use std::net::SocketAddr;
 
-use crate::control::member_names::counted;
+use crate::control::ring_analysis::member_names::counted;
 use crate::ring::ClusterId;
 use crate::shell;
 use crate::wire::datagram::{ClusterSize, Hello};

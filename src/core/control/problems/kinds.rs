@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::cluster_seen::ClusterSeen;
 use super::recovery_advice::RecoveryAdvice;
 use crate::control::founding::Waiting;
-use crate::control::notice::{Notice, Severity};
+use crate::control::local_node::notice::{Notice, Severity};
 use crate::control::register::Fork;
 use crate::ring::{Copies, Epoch, Feature};
 use crate::wire::datagram::JoinRefusal;

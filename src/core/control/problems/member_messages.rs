@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use super::kinds::{Holdback, Problem};
-use crate::control::member_names::listed;
+use crate::control::ring_analysis::member_names::listed;
 use crate::ring::Feature;
 use crate::shell;
 use crate::wire::PROTOCOL_MAX;

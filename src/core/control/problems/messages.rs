@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use super::kinds::{Problem, Rejoin, RetirementBlocker, Stall};
-use crate::control::member_names::{counted, listed};
-use crate::control::membership::two_rings;
+use crate::control::gossip::two_rings;
+use crate::control::ring_analysis::member_names::{counted, listed};
 use crate::shell;
 use crate::wire::gossip::DiskState;
 
@@ -376,7 +376,7 @@ impl Problem {
             }
             Problem::OnlyCopy { addr } => Words::fact("This node has the only copy of all data.")
                 .effect("If its disk is lost, so is the data.")
-                .remedy(match crate::control::unusable(*addr).is_some() {
+                .remedy(match crate::control::state::unusable(*addr).is_some() {
                     true => "For replicas, restart this node with --advertise and an address that others \
                              can reach, and start two more nodes with that address in --seeds."
                         .to_owned(),

@@ -31,7 +31,7 @@ pub(super) use kinds::{Holdback, Problem, RetirementBlocker};
 pub use messages::SECURE;
 
 use super::event::Now;
-use super::member_names::name;
+use super::ring_analysis::member_names::name;
 use crate::ring::{MemberNumber, Ring};
 use crate::wire::Finding;
 

@@ -12,7 +12,7 @@ use super::diagnosis::Diagnosis;
 use super::kinds::{Problem, Stall};
 use super::{Found, Subject};
 use crate::control::event::Now;
-use crate::control::step_times::StepTimes;
+use crate::control::ring_analysis::step_times::StepTimes;
 use crate::ring::{Change, MemberNumber, Partition};
 
 /// What a partition waits for.

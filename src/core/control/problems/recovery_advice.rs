@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use super::super::member_names::{command_name, name};
+use crate::control::ring_analysis::member_names::{command_name, name};
 use crate::ring::{MemberNumber, NodeId, Ring};
 
 /// What can be done about members that are down.

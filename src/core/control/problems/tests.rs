@@ -8,7 +8,7 @@ use super::cluster_seen::ClusterSeen;
 use super::kinds::{Holdback, Problem, Rejoin, RetirementBlocker, Stall};
 use super::recovery_advice::RecoveryAdvice;
 use crate::control::founding::Waiting;
-use crate::control::notice::Severity;
+use crate::control::local_node::notice::Severity;
 use crate::ring::{ClusterId, Copies, Epoch, Feature, NodeId};
 use crate::wire::datagram::{ClusterSize, JoinRefusal};
 use crate::wire::gossip::{DiskState, StallCause};

@@ -3,7 +3,7 @@
 //! The texts of all other problems are in `messages` and `member_messages`.
 
 use super::kinds::Problem;
-use crate::control::member_names::listed;
+use crate::control::ring_analysis::member_names::listed;
 use crate::ring::Copies;
 use crate::shell;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use super::diagnosis::Diagnosis;
 use super::kinds::Problem;
 use super::{Found, Subject};
-use crate::control::member_names::command_name;
-use crate::control::zones::{groups, short_groups, zones_without_copies};
+use crate::control::ring_analysis::member_names::command_name;
+use crate::control::ring_analysis::zones::{groups, short_groups, zones_without_copies};
 use crate::ring::{COPIES_MAX, Copies, Member, Settings};
 
 impl Diagnosis<'_> {

@@ -13,7 +13,7 @@
 //!   older than the list would be reset and copied again, but no founder has newer data to copy
 //!   from.
 //!
-//! `control::succession` decides which nodes may found the ring, and when.
+//! `control::recovery::succession` decides which nodes may found the ring, and when.
 
 use std::collections::BTreeMap;
 use std::hash::Hasher;

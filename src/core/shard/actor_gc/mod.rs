@@ -11,7 +11,7 @@
 //! 1. **Out of use** (`actors`). Its node restarts under a new ID, leaves for good, or gives the ID
 //!    up because some of its dots may be lost.
 //! 2. **Reported** (`vote`). Each shard scans its clocks, and reports the actors that the ring does
-//!    not list. The leader collects the reports (`control/actor_gc.rs`).
+//!    not list. The leader collects the reports (`control/leader/actor_gc.rs`).
 //! 3. **Fenced** (`vote`, `actors`). The leader asks the actor's own member whether the ID is in
 //!    use, and then every other member. Each shard durably records that it accepts no new write of
 //!    the actor, and votes for listing it once it holds no hint and no open proposal of it. From

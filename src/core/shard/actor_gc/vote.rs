@@ -17,7 +17,7 @@
 //! nor as a hint, however often it restarts, unless its disk is rolled back. Data that other nodes
 //! held already still arrives by their hints and proposals until the actor is listed, and by
 //! anti-entropy for ever. Not here: what follows the listing (`fold`), and the leader's requests
-//! (`control::actor_gc`).
+//! (`control::leader::actor_gc`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

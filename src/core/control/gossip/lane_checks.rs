@@ -1,0 +1,139 @@
+//! Finds the members whose data lanes are open but carry nothing, although their heartbeats arrive.
+//!
+//! A network with a wrong MTU passes heartbeats and handshakes, and drops the first large packet again
+//! and again. So the members are sent a *check* in turn: a request of more than a packet's worth, which
+//! their shard answers without its disk. It queues behind whatever else the lane carries, so it also
+//! shows a lane that other data has blocked.
+//!
+//! Invariant: a lane that has stalled counts as working again only after it has answered in time, and not
+//! before [`RECOVERY_TIME`] has passed. Not here: what follows from a stall (`stalls`).
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::time::Duration;
+
+use super::RemoteMember;
+use super::stalls::RECOVERY_TIME;
+use crate::control::event::{Effect, Now};
+use crate::ring::MemberNumber;
+
+/// The time between two checks of this node, and between the repetitions of one that has no answer.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A lane is late if a check has no answer after this many repetitions, which take 2.5 s. New commands
+/// then go to other coordinators, but the requests in flight may still succeed.
+const LATE_REPETITIONS: u32 = 5;
+/// It has stalled after 6 s. By then requests have timed out on it, and a stalled shard at either end has
+/// been reported as that.
+const STALL_REPETITIONS: u32 = 12;
+
+/// The checks of the lanes to all members.
+#[derive(Debug, Default)]
+pub(super) struct LaneChecks {
+    /// When the next check is due; `None` until a lane has opened.
+    next: Option<Now>,
+    last_checked: Option<MemberNumber>,
+    last_number: u64,
+    unanswered: BTreeMap<MemberNumber, Check>,
+    stalled: BTreeMap<MemberNumber, StalledLane>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Check {
+    /// The number of the check, which chooses one of the member's lanes.
+    number: u64,
+    /// How often it has been sent on an open lane.
+    sent: u32,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct StalledLane {
+    /// The number of the check that has found it.
+    number: u64,
+    /// The last time at which that check had no answer.
+    at: Now,
+}
+
+impl LaneChecks {
+    /// Begins to check, because a lane has opened.
+    pub fn begin(&mut self, now: Now) {
+        self.next.get_or_insert(now + CHECK_INTERVAL);
+    }
+
+    /// When [`LaneChecks::tick`] has work.
+    pub fn next_deadline(&self) -> Option<Now> {
+        self.next
+    }
+
+    /// Whether a lane to this member has stalled.
+    pub fn has_stalled(&self, member: MemberNumber) -> bool {
+        self.stalled.contains_key(&member)
+    }
+
+    /// The members whose lanes are late, or have stalled and not answered since.
+    pub fn late(&self) -> impl Iterator<Item = MemberNumber> {
+        let late = self.unanswered.iter().filter(|(_, check)| check.sent > LATE_REPETITIONS);
+        late.map(|(member, _)| *member)
+    }
+
+    /// Forgets the checks in flight, because it is this node's fault that their answers are not read.
+    /// Returns whether one was late.
+    pub fn forget_unanswered(&mut self) -> bool {
+        let was_late = self.late().next().is_some();
+        self.unanswered.clear();
+        was_late
+    }
+
+    /// Sends the checks that are due. Returns whether the set of late or stalled lanes has changed.
+    pub fn tick(
+        &mut self,
+        now: Now,
+        others: &BTreeMap<MemberNumber, RemoteMember>,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        if self.next.is_none_or(|next| now < next) {
+            return false;
+        }
+        self.next = Some(now + CHECK_INTERVAL);
+        // Whatever else keeps a member from answering is reported as that.
+        let is_checked = |member: &MemberNumber| {
+            others
+                .get(member)
+                .is_some_and(|it| it.up && it.lane == Some(true) && it.stall.is_none())
+        };
+        let before = self.troubled();
+        self.stalled.retain(|member, _| others.get(member).is_some_and(|known| known.up));
+        // A check outlasts its lane. The other end closes that as soon as it has found the stall itself.
+        self.unanswered
+            .retain(|member, _| others.get(member).is_some_and(|it| it.up && it.stall.is_none()));
+        let after = self.last_checked.map_or(Bound::Unbounded, Bound::Excluded);
+        let in_turn = others.range((after, Bound::Unbounded)).chain(others).map(|(it, _)| *it);
+        if let Some(member) = { in_turn }.find(is_checked) {
+            self.last_checked = Some(member);
+            self.last_number += 1;
+            // Only the lane that has stalled can show that it works again.
+            let number = self.stalled.get(&member).map_or(self.last_number, |late| late.number);
+            self.unanswered.entry(member).or_insert(Check { number, sent: 0 });
+        }
+        for (member, check) in self.unanswered.iter_mut().filter(|(it, _)| is_checked(it)) {
+            if check.sent >= STALL_REPETITIONS {
+                self.stalled.insert(*member, StalledLane { number: check.number, at: now });
+            }
+            check.sent = check.sent.saturating_add(1);
+            // A check is repeated, because it is lost if its lane is replaced.
+            effects.push(Effect::CheckLane(*member, check.number));
+        }
+        self.troubled() != before
+    }
+
+    fn troubled(&self) -> [Vec<MemberNumber>; 2] {
+        [self.late().collect(), self.stalled.keys().copied().collect()]
+    }
+
+    /// Handles the answer to a check. Returns whether its lane is no longer late, or no longer stalled.
+    pub fn on_answer(&mut self, now: Now, member: MemberNumber) -> bool {
+        let was_late = self.unanswered.remove(&member).is_some_and(|it| it.sent > LATE_REPETITIONS);
+        let has_recovered =
+            self.stalled.get(&member).is_some_and(|it| now >= it.at + RECOVERY_TIME);
+        has_recovered && self.stalled.remove(&member).is_some() || was_late
+    }
+}

@@ -1,0 +1,614 @@
+//! Recovery of a cluster in which so many members were restored from backups that no quorum is
+//! left.
+//!
+//! A node whose directory was rolled back may have forgotten Paxos votes. It gives up its ID and
+//! becomes the *successor* of the member that it was. While the other members are a quorum, they
+//! admit successors in the ordinary way. Otherwise the successors found the next ring. Each names
+//! its earlier IDs and the newest ring that it remembers in its hellos. Once every member of the
+//! newest remembered ring has a successor present, the successors vote for the ring after it, each
+//! only once, as at the founding. Members that lost nothing, but are no quorum without the restored
+//! ones, give up their IDs too and take part.
+//!
+//! If a member is missing, or a node was restored without its restore-detection file, all wait for
+//! an operator to run `force-epoch`. That is allowed at any time, and the nodes that are present
+//! then found the ring.
+//!
+//! A successor does none of this while its predecessor may still run (`predecessor`).
+//!
+//! Invariants:
+//!
+//! - An ID votes for one founding only, and for none after it has said that it is ready to join,
+//!   because a ring may then name it.
+//! - A vote is on the disk before it is sent, and is remembered when the ID is given up.
+//! - A node without a vote changes nothing by itself.
+//!
+//! `register::refound` builds the ring, and `ControlState::succeed` decides what a new ID
+//! remembers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::predecessor::{Clearance, PredecessorCheck};
+use super::recent_nodes::{RecentNode, RecentNodes, Successors, ring_order};
+use crate::control::core::{Core, Phase};
+use crate::control::event::{Effect, Now};
+use crate::control::founding::{Founding, Pending};
+use crate::control::leader::leadership::Leadership;
+use crate::control::problems::Problem;
+use crate::control::register::{Founders, Output, Register, quorum, refound};
+use crate::control::ring_analysis::member_names;
+use crate::ring::{Epoch, Member, NodeId, Ring};
+use crate::rules::{Rule, holds};
+use crate::shell;
+use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
+use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, MAX_IDS, NodeHistory};
+use crate::wire::{FailureReason, RingRequest};
+
+/// How often a node checks whether there is something to do.
+const TICK_INTERVAL: Duration = Duration::from_millis(200);
+/// How often a founder is asked for its vote.
+const VOTE_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest that an operator's `force-epoch` waits.
+pub(in crate::control) const FORCE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a member that has just started waits for a quorum before it gives up its ID.
+const QUORUM_WAIT_AFTER_START: Duration = Duration::from_secs(5);
+/// How long a member of another lineage is reported after its last hello. Members send one to the
+/// seeds every few seconds.
+const OTHER_LINEAGE_REPORT_TIME: Duration = Duration::from_secs(15);
+
+/// What a node knows of others that may found the next ring with it.
+#[derive(Debug, Default)]
+pub(in crate::control) struct Succession {
+    pub(in crate::control) recent: RecentNodes,
+    predecessor: PredecessorCheck,
+    /// The newest ring that this node remembers, and the hash of the one that it voted to found.
+    marks: Option<(Option<RingId>, Option<u64>)>,
+    calls_for_founding: bool,
+    /// The members that are left, as an operator named them in `force-epoch`.
+    forced_members: Option<BTreeSet<NodeId>>,
+    /// A member of another lineage, and when it was heard.
+    other: Option<(FounderInfo, Now)>,
+    /// The lineage that this node voted to found, if that is known to miss no decision of the one
+    /// before.
+    pub(in crate::control) complete: Option<u16>,
+    next_tick: Now,
+    next_vote_request: Now,
+}
+
+impl Succession {
+    fn pending(&self, core: &Core) -> Option<Pending> {
+        match &core.phase {
+            Phase::Founding(founding) => Some(founding.pending),
+            Phase::New | Phase::Booting | Phase::Member(_) | Phase::Left(_) => None,
+        }
+    }
+
+    /// Whether this node stays out of its cluster because its predecessor may still run.
+    fn is_held(&self) -> bool {
+        matches!(self.predecessor.clearance, Clearance::Held(_))
+    }
+
+    /// Updates the history that this node's hellos carry.
+    pub(super) fn refresh_past(&mut self, core: &mut Core, leadership: &Leadership) {
+        core.me.past = self.past(core, leadership);
+    }
+
+    fn past(&mut self, core: &Core, leadership: &Leadership) -> Option<NodeHistory> {
+        let former = core.me.state.former.as_ref();
+        let ids = former.map_or(&[][..], |former| &former.ids);
+        if let (Phase::Member(_), Some(mark)) = (&core.phase, core.register.mark()) {
+            let ids = ids.iter().copied().take(MAX_IDS).collect();
+            let (free, sure) = (!leadership.cannot_decide(), former.is_none_or(|it| it.sure));
+            let RingId { cluster, lineage, epoch, hash: ring } = mark;
+            let (calls, vote) = (self.calls_for_founding, None);
+            let retired = core.register.ring().map_or(0, |ring| ring.dead.count());
+            return Some(NodeHistory {
+                cluster,
+                lineage,
+                epoch,
+                ring,
+                ids,
+                retired,
+                may_vote: free,
+                is_complete: sure,
+                calls_for_founding: calls,
+                vote,
+                original: false,
+            });
+        }
+        // A node that is held back hides its earlier IDs, so that no member acts on them.
+        if !core.is_successor() || self.is_held() {
+            return None;
+        }
+        let (former, cluster) = (former?, core.me.state.bound?);
+        // A vote is announced only once it is on the disk.
+        if self.marks.is_none() && self.pending(core) == Some(Pending::Nothing) {
+            let vote = former.vote.as_ref().map(Ring::hash);
+            self.marks = Some((former.newest().map(RingId::of), vote));
+        }
+        let (mark, vote) = self.marks.unwrap_or_default();
+        let (lineage, epoch, ring) =
+            mark.map_or((0, Epoch(0), 0), |mark| (mark.lineage, mark.epoch, mark.hash));
+        let newest = former.newest();
+        let named = |id: &NodeId| newest.is_some_and(|ring| ring.member_by_id(*id).is_some());
+        // A hello has room for only a few IDs. Those that the ring names matter most.
+        let (mut told, others): (Vec<NodeId>, Vec<NodeId>) = ids.iter().partition(|id| named(id));
+        told.extend(others);
+        told.truncate(MAX_IDS);
+        let free = !former.offered && former.vote.is_none();
+        let (sure, retired, calls) = (former.sure, former.retired, self.calls_for_founding);
+        let original = former.original.is_some_and(|id| told.first() == Some(&id));
+        Some(NodeHistory {
+            cluster,
+            lineage,
+            epoch,
+            ring,
+            ids: told,
+            retired,
+            may_vote: free,
+            is_complete: sure,
+            calls_for_founding: calls,
+            vote,
+            original,
+        })
+    }
+
+    /// Records the history in another node's hello.
+    pub(in crate::control) fn on_hello(&mut self, core: &Core, hello: &Hello) {
+        self.predecessor.on_hello(core.me.now, hello);
+        let (Some(past), id) = (&hello.history, hello.card.id) else { return };
+        let is_ours = core.register.bound() == Some(past.cluster) && id != core.me.state.id;
+        let member = matches!(hello.stage, FoundingStage::Founded { .. });
+        let lineage = core.register.mark().map(|mark| mark.lineage);
+        if is_ours && member && lineage.is_some_and(|mine| mine != past.lineage) {
+            self.other = Some((hello.card.clone(), core.me.now));
+        }
+        self.recent.note(core, hello);
+    }
+
+    /// Acts on which nodes are present, if a check is due.
+    pub(in crate::control) fn tick(&mut self, core: &mut Core, leadership: &Leadership) {
+        let now = core.me.now;
+        if now < self.next_tick {
+            return;
+        }
+        self.next_tick = now + TICK_INTERVAL;
+        self.recent.forget(now);
+        self.predecessor.tick(core);
+        if core.is_successor() && self.pending(core) == Some(Pending::Nothing) {
+            self.refresh_past(core, leadership);
+            // The predecessor may still run, so this node must neither vote nor ask to join.
+            if self.is_held() {
+                return;
+            }
+            let voted = core.me.state.former.as_ref().is_some_and(|former| former.vote.is_some());
+            if voted { self.tick_after_vote(core) } else { self.tick_before_vote(core, leadership) }
+        } else if let Phase::Member(_) = &core.phase {
+            self.refresh_past(core, leadership);
+            self.give_up_id_if_needed(core);
+        }
+    }
+
+    /// The nodes to found the ring after `base`, if it can be founded now.
+    fn founders(&self, core: &Core, base: &Ring) -> Option<BTreeMap<NodeId, NodeId>> {
+        let Successors { mut founders, missing, .. } = self.recent.successors(core, base);
+        // The operator's list replaces the conditions below, but all nodes on it must be present.
+        if let Some(left) = &self.forced_members {
+            founders.retain(|member, _| left.contains(member));
+            return (founders.len() == left.len()).then_some(founders);
+        }
+        // Without its restore-detection file a node may have forgotten a ring with other members.
+        let sure = |id: &NodeId| {
+            self.recent.present(core).any(|(other, past, _)| other == *id && past.is_complete)
+        };
+        let sure = founders.values().all(sure) || !holds(Rule::UnsureWaits);
+        // Members that are a quorum admit the others instead.
+        let members: BTreeSet<NodeId> =
+            self.recent.present(core).filter(|(.., member)| *member).map(|(id, ..)| id).collect();
+        let decides =
+            quorum(base, |id| members.contains(&id) && !self.recent.is_superseded(core, id));
+        // A quorum of successors is not enough: a missing member may be the only one that remembers
+        // a newer ring.
+        let all = missing.is_empty()
+            || !holds(Rule::AllFound) && quorum(base, |id| founders.contains_key(&id));
+        (all && sure && !decides).then_some(founders)
+    }
+
+    /// Founds the next ring with other successors, or asks to be admitted. For a successor that has
+    /// not voted.
+    fn tick_before_vote(&mut self, core: &mut Core, leadership: &Leadership) {
+        let founders = self.recent.base(core).and_then(|base| self.founders(core, base));
+        self.calls_for_founding = founders.is_some();
+        self.refresh_past(core, leadership);
+        let Some(mine) = core.me.past.clone() else { return };
+        // A call from a node with an older ring is ignored, because that node cannot found the next
+        // one.
+        let called = |heard: &RecentNode| {
+            heard.past.calls_for_founding && ring_order(&heard.past) >= ring_order(&mine)
+        };
+        let others_call = self.recent.nodes.values().any(called);
+        // Saying "ready" rules out a founding vote, so wait for a member that could admit this
+        // node.
+        if !others_call && founders.is_none() {
+            if self.recent.nodes.values().any(|heard| heard.member) || self.hears_old_member(core) {
+                self.offer(core);
+            }
+            return;
+        }
+        // A founding is called for, but this ID has said that it is ready to join and must not
+        // vote.
+        if !mine.may_vote {
+            return self.give_up_id(core);
+        }
+        let Some(founders) = founders else { return };
+        // Of the nodes with the newest ring only the lowest ID proposes, because each ID has only
+        // one vote and rival proposals would split them.
+        let drives = |(id, heard): (&NodeId, &RecentNode)| {
+            !heard.member
+                && heard.past.calls_for_founding
+                && ring_order(&heard.past) == ring_order(&mine)
+                && *id < core.me.state.id
+        };
+        let free = |id: &NodeId| {
+            self.recent
+                .present(core)
+                .any(|(other, past, member)| other == *id && !member && past.may_vote)
+        };
+        let another = self.recent.nodes.iter().any(drives) && self.forced_members.is_none();
+        if !another && founders.values().all(free) {
+            self.propose_founding(core, &founders);
+        }
+    }
+
+    /// Whether a member of an earlier release answers. Its hellos carry no history.
+    fn hears_old_member(&self, core: &Core) -> bool {
+        let Phase::Founding(founding) = &core.phase else { return false };
+        core.me.state.bound.is_some_and(|cluster| founding.hears_member(&core.me, cluster))
+    }
+
+    /// Saves that this node is ready to join. Its hellos say so once that is on the disk.
+    fn offer(&self, core: &mut Core) {
+        let (Some(former), Phase::Founding(founding)) =
+            (&mut core.me.state.former, &mut core.phase)
+        else {
+            return;
+        };
+        if !former.offered && self.predecessor.clearance == Clearance::Full {
+            former.offered = true;
+            founding.pending = Pending::Bound;
+            core.persist(true);
+        }
+    }
+
+    fn propose_founding(&mut self, core: &mut Core, founders: &BTreeMap<NodeId, NodeId>) {
+        let card = |id: &NodeId| match self.recent.nodes.get(id) {
+            Some(heard) => heard.card.clone(),
+            None => core.me.card(),
+        };
+        let places = founders.iter().map(|(member, id)| (*member, card(id))).collect();
+        // The new ring may list only the retired actor IDs that some founder's data knows of.
+        let retired = |id: &NodeId| {
+            self.recent
+                .present(core)
+                .find(|(other, ..)| other == id)
+                .map_or(0, |(_, past, _)| past.retired)
+        };
+        let retired = founders.values().map(retired).max().unwrap_or(0);
+        let next = self.recent.base(core).map(|base| {
+            let earlier = self.recent.successors(core, base).earlier;
+            refound(base, &Founders { places, earlier, retired })
+        });
+        match next {
+            Some(Ok(next)) => self.vote_to_found(core, next),
+            Some(Err(why)) => core.effects.push(Effect::Log(log::Level::Error, why.to_string())),
+            None => {}
+        }
+    }
+
+    fn vote_to_found(&mut self, core: &mut Core, ring: Ring) {
+        self.complete = self.recent.remember_all_decisions(core, &ring).then_some(ring.lineage);
+        let (Some(former), Phase::Founding(founding)) =
+            (&mut core.me.state.former, &mut core.phase)
+        else {
+            return;
+        };
+        let sentence = format!(
+            "no quorum of the old members is left; voting to continue with {} of them as epoch {}",
+            ring.members.len(),
+            ring.epoch
+        );
+        core.effects.push(Effect::Log(log::Level::Warn, sentence));
+        former.vote = Some(ring);
+        founding.pending = Pending::Vote;
+        // The cached hashes are computed again once the vote is on the disk.
+        self.marks = None;
+        (self.forced_members, self.next_vote_request) = (None, core.me.now);
+        core.persist(true);
+    }
+
+    /// Handles another successor's request for a vote.
+    pub(in crate::control) fn on_vote_request(&mut self, core: &mut Core, ring: Ring) {
+        let Some(former) = &core.me.state.former else { return };
+        // An ID votes only once, and not after it has said that it is ready to join, because a ring
+        // may then name it.
+        let free = former.vote.is_none() && !former.offered && !self.is_held();
+        let at = |ring: &Ring| (ring.lineage, ring.epoch);
+        // A ring that is not newer than the one remembered here would forget decisions.
+        let newer = former.newest().is_none_or(|mine| at(&ring) > at(mine));
+        let names_me = ring.member_by_id(core.me.state.id).is_some();
+        let ours = core.me.state.bound == Some(ring.cluster);
+        if self.pending(core) == Some(Pending::Nothing) && free && newer && names_me && ours {
+            self.vote_to_found(core, ring);
+        }
+    }
+
+    /// Collects the other founders' votes, and founds the ring once all have voted. For a successor
+    /// that has voted.
+    fn tick_after_vote(&mut self, core: &mut Core) {
+        let (Some(former), Some(mine)) = (&core.me.state.former, &core.me.past) else { return };
+        let Some(ring) = &former.vote else { return };
+        // A founder's first hello may arrive only after this node has voted.
+        if self.recent.remember_all_decisions(core, ring) {
+            self.complete = Some(ring.lineage);
+        }
+        let heard = |id: NodeId| self.recent.nodes.get(&id);
+        let others =
+            || ring.members.iter().map(|member| member.id).filter(|id| *id != core.me.state.id);
+        let voted = |id: NodeId| heard(id).is_some_and(|it| it.past.vote == mine.vote || it.member);
+        // A founder that is already a member has seen all votes, so its hello is proof enough.
+        if others().all(voted) || others().any(|id| heard(id).is_some_and(|it| it.member)) {
+            let ring = ring.clone();
+            return self.found_next(core, ring);
+        }
+        // This vote can no longer win, or an operator overrides it. Only a new ID may vote again.
+        let newer = self.recent.nodes.values().any(|it| ring_order(&it.past) > ring_order(mine));
+        let word = self.forced_members.is_some();
+        if word || newer || others().any(|id| self.recent.is_superseded(core, id)) {
+            return self.give_up_id(core);
+        }
+        self.calls_for_founding = true;
+        if core.me.now >= self.next_vote_request {
+            // The request names the previous lineage, so that a founder that already has the new
+            // ring answers with that ring. If the request named the new lineage, that founder would
+            // report a fork.
+            let after = RingId {
+                hash: ring.previous,
+                lineage: ring.lineage.saturating_sub(1),
+                ..RingId::of(ring)
+            };
+            let ballot = Ballot { round: 0, node: core.me.state.id, run_id: core.me.run_id };
+            let silent = others().filter(|id| !voted(*id));
+            let message = |id| {
+                let vote = Vote { ballot, ring: Box::new(ring.clone()) };
+                Output::Tell(id, ControlMessage::Accept { after, vote })
+            };
+            let told = silent.map(message).collect();
+            self.next_vote_request = core.me.now + VOTE_REQUEST_INTERVAL;
+            core.carry_out(told);
+        }
+    }
+
+    fn found_next(&mut self, core: &mut Core, ring: Ring) {
+        let Phase::Founding(founding) = &mut core.phase else { return };
+        founding.pending = Pending::Ring;
+        let mut out = Vec::new();
+        core.register.founded(ring, &mut out);
+        (self.calls_for_founding, self.next_tick) = (false, core.me.now);
+        core.persist(true);
+        core.carry_out(out);
+    }
+
+    /// Makes an intact member give up its ID and take part as its own successor, if there is no
+    /// quorum without the restored members.
+    fn give_up_id_if_needed(&mut self, core: &mut Core) {
+        self.calls_for_founding = false;
+        let (Some(ring), Some(mine)) = (core.register.ring(), &core.me.past) else { return };
+        // Keep the ID while the members that were not restored could still form a quorum.
+        if mine.may_vote
+            || core.me.now < core.member_since + QUORUM_WAIT_AFTER_START
+            || core.register.kept().forgot
+            || quorum(ring, |id| !self.recent.is_superseded(core, id))
+        {
+            return;
+        }
+        let asks = |heard: &RecentNode| {
+            // A member of a later lineage shows that the others have already gone on without this
+            // ID.
+            let later = heard.member && heard.past.lineage > mine.lineage;
+            later || heard.past.calls_for_founding && ring_order(&heard.past) >= ring_order(mine)
+        };
+        let asked = self.recent.nodes.values().any(asks);
+        if asked || self.recent.base(core).is_some_and(|base| self.founders(core, base).is_some()) {
+            self.give_up_id(core);
+        }
+    }
+
+    /// Continues under a new ID, which has promised nothing. The rings that the old ID knew and
+    /// voted for are remembered.
+    fn give_up_id(&mut self, core: &mut Core) {
+        let old = core.me.state.id;
+        // Copy the register's votes first, so that the new ID remembers any ring that they may have
+        // chosen.
+        core.me.state.keep(core.register.kept());
+        core.me.state.succeed_in_place(None, true, &mut core.random);
+        core.register = Register::new(core.me.state.id, core.me.run_id, core.me.state.kept());
+        let mut founding = Founding::new(&core.me.state, core.me.now);
+        founding.pending = Pending::NewId;
+        core.phase = Phase::Founding(Box::new(founding));
+        (self.marks, self.complete) = (None, None);
+        let sentence = format!(
+            "node ID {old} is retired, because too few members of its ring are left to change it; continuing \
+             as {}",
+            core.me.state.id
+        );
+        core.effects.push(Effect::Log(log::Level::Warn, sentence));
+        core.persist(true);
+    }
+
+    /// Handles `force-epoch`: an operator names the members that are left, and says that the others
+    /// are gone for good.
+    pub(in crate::control) fn force(
+        &mut self,
+        core: &mut Core,
+        leadership: &Leadership,
+        left: &[String],
+    ) -> Result<Epoch, FailureReason> {
+        if let Some((waits, _)) = self.predecessor.hold_reason(core) {
+            return Err(RingRequest::Force.refused(waits, "run `ringdove doctor`"));
+        }
+        self.refresh_past(core, leadership);
+        // Only the node with the newest ring can build the next one.
+        let Some(base) = self.recent.base(core) else {
+            let newest = self.recent.nodes.values().max_by_key(|heard| ring_order(&heard.past));
+            return Err(newest.map_or_else(
+                || RingRequest::Force.refused("this node remembers no ring", "ask another one"),
+                |it| {
+                    RingRequest::Force.refused(
+                        format!("{} remembers a newer ring", it.card.name),
+                        format!(
+                            "run the same command with --endpoint {}",
+                            shell::addr(it.card.addr)
+                        ),
+                    )
+                },
+            ));
+        };
+        let find = |called: &String| crate::control::leader::planning::find(base, called);
+        let left = left.iter().map(find).collect::<Result<BTreeSet<_>, _>>()?;
+        let left = base.members.iter().filter(|member| left.contains(&member.number));
+        let left: BTreeSet<NodeId> = left.map(|member| member.id).collect();
+        // The list must match the nodes that answer. Founding needs every vote, and a running node
+        // that is left out would go on apart from the others.
+        let there: BTreeSet<NodeId> =
+            self.recent.successors(core, base).founders.into_keys().collect();
+        let name = |id: &NodeId| base.member_by_id(*id).map_or("?", |member| member.name.as_str());
+        let names = |ids: Vec<&NodeId>| Vec::from_iter(ids.into_iter().map(name)).join(", ");
+        let silent = names(left.difference(&there).collect());
+        if !silent.is_empty() {
+            return Err(RingRequest::Force
+                .refused(format!("{silent} does not answer"), "start it, or leave it out"));
+        }
+        let unnamed = names(there.difference(&left).collect());
+        if !unnamed.is_empty() {
+            return Err(RingRequest::Force
+                .refused(format!("{unnamed} answers"), "name it among those left, or stop it"));
+        }
+        if let Some(FounderInfo { name, addr, .. }) = self.member_to_force(core, base) {
+            return Err(RingRequest::Force.refused(
+                format!("{name} is still a member"),
+                format!("run the same command with --endpoint {}", shell::addr(*addr)),
+            ));
+        }
+        let epoch = Epoch(base.epoch.0 + 1);
+        self.forced_members = Some(left);
+        self.next_tick = core.me.now;
+        Ok(epoch)
+    }
+
+    /// The member to which an operator must send `force-epoch`, if successors cannot force an
+    /// epoch. Members keep their IDs for as long as those that are down could give them a quorum
+    /// again.
+    fn member_to_force(&self, core: &Core, base: &Ring) -> Option<&FounderInfo> {
+        let is_member = |it: &&RecentNode| it.member && base.member_by_id(it.card.id).is_some();
+        let member = self.recent.nodes.values().find(is_member)?;
+        quorum(base, |id| !self.recent.is_superseded(core, id)).then_some(&member.card)
+    }
+
+    /// What a successor waits for, as a sentence, and what an operator can do.
+    pub(in crate::control) fn wait_reason(&self, core: &Core) -> Option<(String, String)> {
+        if !core.is_successor() {
+            return None;
+        }
+        if self.is_held() {
+            return self.predecessor.hold_reason(core);
+        }
+        let cluster = core.me.state.bound?;
+        let begins = format!("this node was restored and is ready to join cluster {cluster} anew");
+        if self.recent.nodes.values().any(|heard| heard.member && heard.past.may_vote) {
+            return Some((format!("{begins}; waiting for the members to admit it"), String::new()));
+        }
+        let newest = self.recent.nodes.values().max_by_key(|heard| ring_order(&heard.past));
+        let Some(base) = self.recent.base(core) else {
+            let Some(newest) = newest else {
+                let next = "Start the other members.".to_owned();
+                return Some((format!("{begins}; no other member answers"), next));
+            };
+            let FounderInfo { name, addr, .. } = &newest.card;
+            let next = format!(
+                "Ask {name}, which remembers the newest ring: `ringdove doctor --endpoint {}`.",
+                shell::addr(*addr)
+            );
+            return Some((format!("{begins}; {name} remembers a newer ring"), next));
+        };
+        let Successors { founders, missing, .. } = self.recent.successors(core, base);
+        let called = |id: &NodeId| {
+            let member = base.member_by_id(*id);
+            member
+                .map_or_else(String::new, |member| member_names::command_name(base, member.number))
+        };
+        let left = Vec::from_iter(founders.keys().map(called)).join(",");
+        let command = format!(
+            "`ringdove force-epoch --endpoint {} --left {left} --others-are-gone`",
+            shell::addr(
+                self.member_to_force(core, base).map_or(core.me.config.advertise, |card| card.addr)
+            )
+        );
+        if missing.is_empty() {
+            let unsure = founders.values().any(|id| {
+                self.recent.present(core).any(|(other, past, _)| other == *id && !past.is_complete)
+            });
+            if !unsure {
+                return Some((
+                    format!("{begins}; the members are forming the next ring together"),
+                    String::new(),
+                ));
+            }
+            let next = format!(
+                "If no other member of this cluster runs or will, run {command}. Writes newer than the \
+                 backups are lost."
+            );
+            let what = format!("{begins}; the cluster may have had other members since");
+            return Some((what, next));
+        }
+        let names = Vec::from_iter(missing.iter().map(called)).join(", ");
+        let mut absent = missing.iter().filter_map(|id| base.member_by_id(*id));
+        if let Some(Member { name, addr, .. }) = absent.find(|it| core.me.finds_node_at(it.addr)) {
+            let found = core.me.dialled[addr].words();
+            let next = format!("{name} ({addr}) is running, but {found}. Mend that first.");
+            return Some((format!("{begins}; waiting for {names}"), next));
+        }
+        if let Some(older) =
+            missing.iter().find_map(|id| self.in_place_of(core, base.member_by_id(*id)?))
+        {
+            let next = format!(
+                "The backup that runs at {older} is from before {names} replaced that node. If there is no newer backup \
+                 of {names}, run {command}."
+            );
+            return Some((format!("{begins}; waiting for {names}"), next));
+        }
+        let next = format!(
+            "Start {names}. If their disks are gone for good, run {command}. Writes that only {names} had are \
+             lost."
+        );
+        Some((format!("{begins}; waiting for {names}"), next))
+    }
+
+    /// The address of a member, if another node runs there.
+    fn in_place_of(&self, core: &Core, member: &Member) -> Option<SocketAddr> {
+        let mut others = self.recent.nodes.values().map(|heard| heard.card.addr);
+        let is_taken = others.any(|addr| addr == member.addr);
+        (is_taken || core.me.config.advertise == member.addr).then_some(member.addr)
+    }
+
+    /// Reports a member of this cluster that runs in another lineage. That happens when the
+    /// original nodes come back beside their restored copies.
+    pub(in crate::control) fn other_lineage(&self, core: &Core) -> Option<Problem> {
+        let (card, heard) = self.other.as_ref()?;
+        let Phase::Member(members) = &core.phase else { return None };
+        let lately = core.me.now.saturating_sub(*heard) <= OTHER_LINEAGE_REPORT_TIME;
+        let joined = members.ring.member_by_id(card.id).is_some();
+        let two = Problem::TwoLineages { with: card.name.clone(), addr: card.addr };
+        (lately && !joined).then_some(two)
+    }
+}

@@ -1,0 +1,55 @@
+//! Names the values that a member cannot read and no other replica has, each with the command that
+//! gives it up.
+//!
+//! The shards find those values.
+
+use data_encoding::{BASE64, BASE64URL_NOPAD};
+
+use crate::control::core::Core;
+use crate::control::local_node::notice::{Notice, Severity};
+use crate::control::problems::{Found, Problem};
+use crate::control::ring_analysis::member_names::name;
+use crate::key::DEFAULT_BUCKET;
+use crate::ring::Ring;
+use crate::shell;
+use crate::wire::UnreadableKey;
+
+/// One problem for each key, as the members reported them when a client last asked.
+pub(in crate::control) fn problems<'a>(
+    core: &'a Core,
+    ring: &'a Ring,
+) -> impl Iterator<Item = Found> + 'a {
+    core.recovering.iter().flat_map(move |(number, lacks)| {
+        lacks.unreadable.iter().map(move |unreadable| {
+            let (member, key) = (name(ring, *number), &unreadable.key);
+            let fact = format!("{member} cannot read a value of key {key} from its disk, and no other replica has it.");
+            let command = give_up(unreadable);
+            let notice = Notice::new("unreadable-value", Severity::Bad, fact)
+                .effect("Reads of the key may fail, and rebalancing waits for it.")
+                .remedy(format!("To give up that value and keep all others: `{command}`."));
+            Problem::Notice(notice).of_member(*number)
+        })
+    })
+}
+
+/// The command that deletes the unreadable values of a key.
+fn give_up(UnreadableKey { key, context }: &UnreadableKey) -> String {
+    let mut words = vec!["ringdove delete".to_owned()];
+    if key.bucket() != DEFAULT_BUCKET {
+        words.push(shell::option("-b", key.bucket()));
+    }
+    words.push(shell::option("--context", BASE64URL_NOPAD.encode(context)));
+    // No argument can hold a zero byte, and `doctor` sets commands in backticks and joins their
+    // spaces.
+    let bytes = key.key();
+    let is_printable = bytes.iter().all(|byte| !b"\0`".contains(byte))
+        && !bytes.windows(2).any(|two| two == b"  ");
+    if !is_printable {
+        words.extend(["--key-base64".to_owned(), BASE64.encode(bytes)]);
+    } else if bytes.starts_with(b"-") {
+        words.extend(["--".to_owned(), shell::quote(bytes)]);
+    } else {
+        words.push(shell::quote(bytes));
+    }
+    words.join(" ")
+}

@@ -1,0 +1,168 @@
+//! Estimates how far a rebalancing has got, and how long the rest will take.
+//!
+//! The unit is one replica of one partition that is moved, added or removed. The ring names only
+//! the work that is left, so each node counts the finished work from the rings that it adopts. A
+//! node that restarts meanwhile counts from there.
+//!
+//! Invariant: a cancelled move is neither done nor left, and time in a pause is not measured. Not
+//! here: what each partition waits for (`problems`).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::control::event::Now;
+use crate::ring::{MemberNumber, Partition, Ring, Slot};
+
+/// The progress of the current rebalancing, as this node has seen it.
+#[derive(Debug, Default)]
+pub(in crate::control) struct ProgressEstimate {
+    /// The last settled replica set of each partition that was seen changing, by its first slot.
+    last_sets: BTreeMap<Slot, Vec<MemberNumber>>,
+    done: usize,
+    left: usize,
+    /// How long it had run when the last ring was adopted.
+    elapsed: Duration,
+    /// When the last ring was adopted. `None` if that ring is paused.
+    running_since: Option<Now>,
+}
+
+impl ProgressEstimate {
+    /// Counts the work that a newly adopted ring shows as done and as left.
+    pub(in crate::control) fn on_ring_adopted(&mut self, ring: &Ring, now: Now) {
+        let (mut done, mut left) = (self.done, 0);
+        for partition in &ring.partitions {
+            let settled = settled_set(partition);
+            if partition.change.is_some() || partition.goal.is_some() {
+                let goal = partition.goal.clone().unwrap_or_else(|| partition.heading());
+                left += distance(settled, &goal);
+                self.last_sets.entry(partition.first).or_insert_with(|| settled.to_vec());
+            }
+            // Steps are added up, because after an abort a set moves back towards where it began.
+            if let Some(last) = self.last_sets.get_mut(&partition.first) {
+                done += distance(last, settled);
+                settled.clone_into(last);
+            }
+        }
+        if left == 0 {
+            *self = ProgressEstimate::default();
+            return;
+        }
+        (self.done, self.left, self.elapsed) = (done, left, self.elapsed_at(now));
+        self.running_since = (!ring.paused).then_some(now);
+    }
+
+    fn elapsed_at(&self, now: Now) -> Duration {
+        self.elapsed + self.running_since.map_or(Duration::ZERO, |since| now.saturating_sub(since))
+    }
+
+    /// The progress as one sentence, or `None` if no replica moves. `is_stuck` says that some
+    /// partitions wait for members that are down.
+    pub(in crate::control) fn sentence(&self, now: Now, is_stuck: bool) -> Option<String> {
+        let ProgressEstimate { done, left, .. } = *self;
+        if left == 0 {
+            return None;
+        }
+        let outlook = if self.running_since.is_none() {
+            "paused".to_owned()
+        } else if is_stuck {
+            "no estimate while it waits for members that are down".to_owned()
+        } else if done == 0 {
+            "no estimate yet".to_owned()
+        } else {
+            // The time since the last ring counts too, so that the estimate grows during a stall.
+            let rest = self.elapsed_at(now).mul_f64(left as f64 / done as f64);
+            format!("about {} left", roughly(rest))
+        };
+        Some(format!("ProgressEstimate replicas: {done} of {} done, {outlook}.", done + left))
+    }
+}
+
+/// The last replica set of a partition in which no step was unfinished.
+fn settled_set(partition: &Partition) -> &[MemberNumber] {
+    partition.before().first().unwrap_or(&partition.row)
+}
+
+/// How many replicas must be moved, added or removed to turn one replica set into the other.
+fn distance(from: &[MemberNumber], to: &[MemberNumber]) -> usize {
+    from.len().max(to.len()) - from.iter().filter(|replica| to.contains(replica)).count()
+}
+
+/// A duration such as `40 s`, `10 minutes` or `3 hours`, and never zero.
+fn roughly(time: Duration) -> String {
+    match time.as_secs().max(1) {
+        seconds @ 0..120 => format!("{seconds} s"),
+        seconds @ 120..7_200 => format!("{} minutes", (seconds + 30) / 60),
+        seconds => format!("{} hours", (seconds + 1_800) / 3_600),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ring::steps::{Limits, Progress, Report, RingChange, Stage, advance, apply_changes};
+    use crate::rings::{member, ring_of};
+
+    fn changed(ring: &Ring, change: RingChange) -> Ring {
+        apply_changes(ring, &[change], |_| true).expect("granted")
+    }
+
+    /// The next ring, after the new replicas have finished their steps. Each copies one partition
+    /// at a time.
+    fn stepped(ring: &Ring) -> Ring {
+        let mut progress = Progress::default();
+        for Partition { first, since, .. } in ring.partitions.iter().cloned() {
+            for by in ring.members.iter().map(|member| member.number) {
+                for stage in [Stage::Copied, Stage::Settled] {
+                    progress.note(ring, Report { first, since, by, stage });
+                }
+            }
+        }
+        let limits = Limits { copies: 1, ..Limits::default() };
+        advance(ring, &progress, |_| true, limits).expect("a step")
+    }
+
+    #[test]
+    fn the_estimate_follows_the_pace_so_far_without_pauses() {
+        let mut seen = ProgressEstimate::default();
+        let mut adopt = |ring: &Ring, at: u64, later: u64| {
+            seen.on_ring_adopted(ring, Duration::from_secs(at));
+            let sentence = seen.sentence(Duration::from_secs(at + later), false);
+            sentence.map(|text| text.replace("ProgressEstimate replicas: ", "")).unwrap_or_default()
+        };
+        let mut ring = ring_of((1..=4).map(member));
+        assert_eq!(adopt(&ring, 0, 0), "");
+        ring = changed(&ring, RingChange::Leave(MemberNumber(1)));
+        assert_eq!(adopt(&ring, 100, 0), "0 of 48 done, no estimate yet.");
+        for at in [101, 102] {
+            ring = stepped(&ring);
+            assert_eq!(adopt(&ring, at, 0), "0 of 48 done, no estimate yet.", "none has settled");
+        }
+        ring = stepped(&ring);
+        assert_eq!(adopt(&ring, 103, 0), "3 of 48 done, about 45 s left.");
+        ring = changed(&ring, RingChange::Pause);
+        assert_eq!(adopt(&ring, 104, 0), "3 of 48 done, paused.");
+        ring = changed(&ring, RingChange::Resume);
+        assert_eq!(adopt(&ring, 9_000, 0), "3 of 48 done, about 60 s left.");
+        assert_eq!(adopt(&ring, 9_000, 36), "3 of 48 done, about 10 minutes left.", "it stalls");
+
+        ring = changed(&stepped(&ring), RingChange::Abort);
+        assert_eq!(adopt(&ring, 9_040, 0), "3 of 6 done, about 44 s left.", "three still settle");
+        ring = stepped(&ring);
+        assert_eq!(adopt(&ring, 9_041, 0), "");
+        ring = changed(&ring, RingChange::Leave(MemberNumber(2)));
+        assert!(adopt(&ring, 9_999, 0).starts_with("0 of "), "the next one counts from zero");
+        let stuck = seen.sentence(Duration::from_secs(9_999), true).expect("it rebalances");
+        assert!(
+            stuck.ends_with("no estimate while it waits for members that are down."),
+            "{stuck}"
+        );
+    }
+
+    #[test]
+    fn each_added_or_removed_replica_counts() {
+        let set = |numbers: &[u16]| Vec::from_iter(numbers.iter().copied().map(MemberNumber));
+        let from_three = |to: &[u16]| distance(&set(&[1, 2, 3]), &set(to));
+        let sets: [&[u16]; 5] = [&[3, 2, 1], &[1, 2, 4], &[1, 2, 3, 4, 5], &[1], &[1, 4]];
+        assert_eq!(sets.map(from_three), [0, 1, 2, 2, 2]);
+    }
+}

@@ -1,0 +1,33 @@
+//! When each partition entered its current rebalancing step, so that a slow step can be told from a
+//! stuck one.
+//!
+//! Invariant: a partition keeps its time until it takes a step. `problems` reports what it waits
+//! for.
+
+use std::collections::BTreeMap;
+
+use crate::control::event::Now;
+use crate::ring::{Epoch, Partition, Ring, Slot};
+
+/// When this node first saw each changing partition in its current step.
+#[derive(Debug, Default)]
+pub(in crate::control) struct StepTimes(BTreeMap<(Slot, Epoch), Now>);
+
+impl StepTimes {
+    /// Records the steps of a newly adopted ring.
+    pub(in crate::control) fn on_ring_adopted(&mut self, ring: &Ring, now: Now) {
+        let before = std::mem::take(&mut self.0);
+        let moving =
+            |at: &&Partition| at.change.is_some() || at.goal.is_some() || !at.former.is_empty();
+        let since = |at: &Partition| {
+            let replica_set = (at.first, at.since);
+            (replica_set, before.get(&replica_set).copied().unwrap_or(now))
+        };
+        self.0 = ring.partitions.iter().filter(moving).map(since).collect();
+    }
+
+    /// When a partition entered its current step; `None` if it is not changing.
+    pub(in crate::control) fn since(&self, at: &Partition) -> Option<Now> {
+        self.0.get(&(at.first, at.since)).copied()
+    }
+}
