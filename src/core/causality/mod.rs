@@ -27,6 +27,7 @@ mod context;
 mod dot;
 mod dotset;
 mod entry;
+mod fast_path_parser;
 mod join;
 pub mod legacy_ttl;
 mod renewal;
@@ -34,7 +35,6 @@ mod retired;
 mod runs;
 mod text;
 mod value;
-mod version_vector;
 
 #[cfg(test)]
 mod tests;
@@ -46,11 +46,11 @@ pub use context::{
 pub use dot::{Actor, Dot};
 pub use dotset::DotSet;
 pub use entry::{Applied, Delta, Entry};
+pub use fast_path_parser::{ValueRef, VersionVectorRef, is_live, show_deadline};
 pub use join::{Seen, join};
 pub use renewal::{Renewal, Renewals, later};
 pub use retired::{ListedTwice, Resolve, RetiredActors, Unresolved};
 pub use runs::Runs;
 pub use value::{Meta, Value, as_shown};
-pub use version_vector::{ValueRef, VersionVectorRef, is_live, show_deadline};
 
 crate::released_names!(causality);

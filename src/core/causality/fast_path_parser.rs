@@ -1,4 +1,4 @@
-//! Borrowed views of encoded version vectors and values, for the fast path.
+//! Parses encoded clocks, contexts and values into borrowed views, for the fast path.
 //!
 //! Nearly every clock and context is a plain version vector: for each actor it has all counters up
 //! to some number. Such a set can be compared and copied in its encoded form, without allocation.
