@@ -25,7 +25,6 @@
 
 mod context;
 mod dot;
-mod dotset;
 mod entry;
 mod fast_path_parser;
 mod join;
@@ -35,6 +34,7 @@ mod retired;
 mod runs;
 mod text;
 mod value;
+mod version_vector;
 
 #[cfg(test)]
 mod tests;
@@ -44,7 +44,6 @@ pub use context::{
     seal_context, seal_stamped_context, stamp_of_context,
 };
 pub use dot::{Actor, Dot};
-pub use dotset::DotSet;
 pub use entry::{Applied, Delta, Entry};
 pub use fast_path_parser::{ValueRef, VersionVectorRef, is_live, show_deadline};
 pub use join::{Seen, join};
@@ -52,5 +51,6 @@ pub use renewal::{Renewal, Renewals, later};
 pub use retired::{ListedTwice, Resolve, RetiredActors, Unresolved};
 pub use runs::Runs;
 pub use value::{Meta, Value, as_shown};
+pub use version_vector::DotSet;
 
 crate::released_names!(causality);

@@ -1,4 +1,4 @@
-//! Consistency levels.
+//! Consistency levels: how many replicas make a quorum. `shard::quorum` counts their answers.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,4 @@
-//! A set of dots: a replica's clock of one slot, or a context.
+//! Version vectors, as sets of dots: a replica's clock of one slot, or a causal context.
 //!
 //! Invariant: the actors ascend, each has at least one counter, and `closed` covers none of them.
 //! So a set has exactly one encoding, and equal clocks have equal fingerprints. Not here: which
