@@ -1,7 +1,7 @@
 //! Checks that replica sets change only by valid steps.
 //!
-//! Invariant: code that passes this check, and waits for the reports that each step needs, follows
-//! the model in `tests/core/moves`. The register checks members and epochs.
+//! Invariant: code that passes this check, and waits for the reports that each step needs, loses no
+//! quorum write (`control/README.md`). The register checks members and epochs.
 
 use crate::ring::{Change, Member, Partition, Ring, RingError};
 use crate::rules::{Rule, holds};

@@ -2,8 +2,8 @@
 //!
 //! [`apply_changes`] applies requests and sets goals. [`advance`] takes partitions to their goals
 //! step by step, as members report progress. [`replica_sets_follow`] checks that the replica sets
-//! of one ring may follow those of another. The steps and their quorums are those of the model in
-//! `tests/core/moves`.
+//! of one ring may follow those of another. `control/README.md` explains why quorums overlap across
+//! each step.
 //!
 //! Invariants: every function is pure, and returns a ring that passes [`Ring::check`] and
 //! [`replica_sets_follow`]. A partition changes one replica at a time. `planner` chooses the

@@ -1,11 +1,9 @@
 //! Checks replica set changes: which nodes refuse requests, which count, and when a copy may be
 //! dropped.
 //!
-//! This follows the executable model of moves, in which a replica is a set of dots. That model
-//! remembers from which members a new replica copied. This module checks the data instead: a new
-//! replica must have everything that enough replicas of each earlier set had when they began to
-//! refuse requests under that set. Then it has every quorum write of those sets, and no further
-//! quorum of theirs can form.
+//! It checks the data, and not from which members a new replica copied: a new replica must have
+//! everything that enough replicas of each earlier set had when they began to refuse requests under
+//! that set. Then it has every quorum write of those sets, and no further quorum of theirs can form.
 //!
 //! Invariant: the checks compare the answers and effects of a step with the disks at that moment.
 //! Not here: the joining of copies, which is checked while replica sets do not change
