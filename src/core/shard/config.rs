@@ -194,6 +194,12 @@ impl ShardConfig {
         }
     }
 
+    /// How many members the commands of one batch may visit before no further command joins them.
+    #[inline]
+    pub(super) fn members_per_batch(&self) -> usize {
+        self.members_per_step / 2
+    }
+
     /// Panics if the settings are invalid.
     pub(super) fn check(&self) {
         assert!(self.shards.is_power_of_two(), "a node's shards are a power of two");

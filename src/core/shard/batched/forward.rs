@@ -14,7 +14,7 @@ use super::replies::Source;
 use crate::ring::{MemberNumber, Scope, Slot, Token};
 use crate::shard::core::Core;
 use crate::shard::event::Origin;
-use crate::shard::flow_control::slow_peers::PROBE_INTERVAL;
+use crate::shard::forward::wait_rules::{Quorum, next_probe};
 use crate::shard::forward::{Preference, can_coordinate};
 use crate::shard::get::confirm::fingerprint_to_send;
 use crate::shard::replies::Head;
@@ -159,7 +159,7 @@ impl Batches {
             core.metrics.forwards += unanswered as u64;
             let batch =
                 ForwardedBatch { source, member, slot, writes, indexes, unanswered, deadline };
-            self.forwarded.insert(id, deadline.min(now + PROBE_INTERVAL), bytes, batch);
+            self.forwarded.insert(id, next_probe(now, deadline), bytes, batch);
         }
     }
 
@@ -222,7 +222,7 @@ impl Batches {
             let head = Head::slot(batch.slot, core.ids.draw());
             core.send(batch.member, head, BatchedMessage::Confirm(Confirm::default()));
         }
-        self.forwarded.rearm(id, batch.deadline.min(now + PROBE_INTERVAL));
+        self.forwarded.rearm(id, next_probe(now, batch.deadline));
         self.forwarded.restore(id, batch);
     }
 
@@ -235,9 +235,9 @@ impl Batches {
         }
         self.in_flight -= batch.unanswered;
         let reply = if batch.writes {
-            core.metrics.unknowns += batch.unanswered as u64;
-            let copies = core.view.as_ref().map_or(1, |it| it.ring.replica_set(batch.slot).len());
-            BatchedReply::Unknown { confirmed: 0, needed: Level::Quorum.needed(copies) as u8 }
+            let quorum = Quorum { slot: batch.slot, level: Level::Quorum, options: Options::NONE };
+            let needed = quorum.give_up_writes(core, batch.unanswered);
+            BatchedReply::Unknown { confirmed: 0, needed }
         } else {
             core.metrics.batched_declined += batch.unanswered as u64;
             BatchedReply::Declined

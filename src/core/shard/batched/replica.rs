@@ -8,8 +8,12 @@ use crate::causality::{Dot, DotSet};
 use crate::key::{Key, is_serial};
 use crate::ring::{Scope, Token, View};
 use crate::shard::Shard;
+use crate::shard::commands::write_rules::{
+    BatchBasis, Room, log_bytes, members_named, members_stored,
+};
 use crate::shard::execution::{Draft, Execution, Progress};
-use crate::shard::forward::{can_coordinate, timeout_of_replica};
+use crate::shard::forward::can_coordinate;
+use crate::shard::forward::wait_rules::timeout_of_replica;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::verdict::Verdict;
 use crate::shard::put::{FastBatch, FastDelete};
@@ -17,7 +21,7 @@ use crate::shard::replies::ReplyTo;
 use crate::storage::FoundKey;
 use crate::wire::{
     BatchedCommand, Command, CommandResult, Commands, ConfirmedReplica, Expiry, KeyAccess, Level,
-    Options, PlainKey, PutRef, RECORD_BYTES, REPLY_BYTES_MAX, Request, Write, WriteBatch,
+    Options, PlainKey, PutRef, REPLY_BYTES_MAX, Request, Write,
 };
 
 /// What a command has written.
@@ -207,17 +211,17 @@ impl<'a> Replica<'a> {
             || new_expiry == Some(Expiry::In(0))
             || matches!(new_expiry, Some(Expiry::At(at)) if at <= core.now.wall_ms);
         let members = match is_delete {
-            true => core.store.collection(token, key).map_or(0, |it| it.entries() as usize) + 1,
-            false => commands.commands.iter().map(Command::weight).sum::<usize>(),
+            true => members_stored(core, token, key) + 1,
+            false => members_named(commands),
         };
-        let record_bytes = RECORD_BYTES + key.as_bytes().len() as u64;
-        let bytes = commands.size() as u64 + members as u64 * record_bytes;
+        let bytes = log_bytes(key, commands, members);
+        // On a node that is nearly full even a delete is left to a request, which needs less.
+        let room = Room { bytes, spares_reserve: true, adds_members: true };
         let slot = token.slot();
         let fits = may_update
             && (is_delete || new_expiry.is_some() || commands.commands.iter().all(is_simple))
-            && members <= core.config.members_per_step / 2
-            && core.check_disk(bytes, true).is_ok()
-            && core.check_member_memory().is_ok()
+            && members <= core.config.members_per_batch()
+            && room.check(core).is_ok()
             && !core.lacks_own_dots(slot);
         let terms = FastBatch::at_quorum(core, token, strict, timeout_ms).filter(|_| fits)?;
         core.store.keep_together(bytes);
@@ -236,8 +240,7 @@ impl<'a> Replica<'a> {
         let token = self.command.token;
         let began_ms = self.verdict?.began_ms;
         let Shard { core, commands: groups, puts, .. } = &mut *self.shard;
-        // The replicas acknowledge the batch only when they have all that it was made from.
-        let needs = terms.as_ref().map(|_| core.store.clock(token.slot()).clone());
+        let clock = terms.as_ref().map(|_| core.store.clock(token.slot()).clone());
         let stable = terms.as_ref().and_then(|it| groups.stable_clock(token.slot(), it.epoch()));
         let mut draft = Draft::default();
         let time = (began_ms, stable);
@@ -255,11 +258,10 @@ impl<'a> Replica<'a> {
             return has_ended.then_some(false);
         }
 
-        let (terms, needs) = terms.zip(needs).expect("commands that only read write nothing");
-        let is_plain = commands.is_read_and_write && draft.is_plain(core, token, key);
-        let needs = if is_plain { DotSet::EMPTY } else { needs };
+        let (terms, clock) = terms.zip(clock).expect("commands that only read write nothing");
         core.hold_notifications(self.reply_to, draft.take_notifications().collect());
-        let batch = WriteBatch::new(key.clone(), needs, draft.deltas);
+        let basis = BatchBasis { token, key, clock, is_read_and_write: commands.is_read_and_write };
+        let batch = basis.into_batch(core, draft);
         puts.send_batch_fast(core, self.reply_to, terms, &batch);
         self.written = if has_ended { Written::All } else { Written::Part };
         if wants_stable {

@@ -9,7 +9,7 @@
 //! 2. If one of them is ahead, the coordinator waits for the writes in flight, or pulls the slot
 //!    (`catch_up`).
 //! 3. The commands run on the local copy, which gives their results (`shard::execution`).
-//! 4. All that they have written is replicated as one batch (`replica`).
+//! 4. All that they have written is replicated as one batch (`write_rules`, `replica`).
 //!
 //! The requests for a key that arrive during a survey form a *group*, which shares the next survey
 //! and one batch. So a hot key costs two round trips and one fsync for many requests.
@@ -33,6 +33,7 @@ mod shared_survey;
 mod survey;
 mod sweep;
 mod turn;
+pub(super) mod write_rules;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::Coordinator;
 use super::group::{Group, Job, Stage};
+use super::write_rules::{BatchBasis, Room, log_bytes, members_named, members_stored};
 use crate::causality::DotSet;
 use crate::expiry::commands::{Request, Treatment};
 use crate::rules::{Rule, holds};
@@ -17,8 +18,7 @@ use crate::shard::in_flight::typed::{ReplyForm, Survey, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
 use crate::wire::{
-    Command, FailureCode, FailureReason, HistoryCommand, Level, Options, Outcome, RECORD_BYTES,
-    Response, WriteBatch,
+    Command, FailureCode, FailureReason, HistoryCommand, Level, Options, Outcome, Response,
 };
 
 /// The pause between two steps of a request that writes nothing, in which other keys are served.
@@ -83,14 +83,14 @@ impl Coordinator<'_> {
         if group.turn.is_some() {
             return self.continue_turn(id, group);
         }
-        let needs = if group.terms.write.is_some() || group.survey.is_majority {
+        let clock = if group.terms.write.is_some() || group.survey.is_majority {
             self.core.store.clock(slot).clone()
         } else {
             DotSet::EMPTY
         };
         group.finished.reserve_exact(group.jobs.len());
         let mut round = Round::default();
-        while round.steps <= self.core.config.members_per_step / 2
+        while round.steps <= self.core.config.members_per_batch()
             && let Some(mut job) = group.jobs.pop_front()
         {
             match self.run_job(&group, &mut job, &mut round) {
@@ -107,7 +107,7 @@ impl Coordinator<'_> {
             group.had = self.core.store.clock(slot).clone();
         }
         let to_stabilise = round.wants_stable.then(|| group.key.clone());
-        self.end_round(id, group, round, needs);
+        self.end_round(id, group, round, clock);
         // The replicas must get the batch first. Otherwise they would answer without it, and would
         // have to be polled.
         if let Some(key) = to_stabilise {
@@ -115,9 +115,9 @@ impl Coordinator<'_> {
         }
     }
 
-    /// Replicates what a round has written, or answers at once if that is nothing. The replicas
-    /// acknowledge the batch when they also have `needs`.
-    fn end_round(&mut self, id: u64, mut group: Box<Group>, round: Round, needs: DotSet) {
+    /// Replicates what a round has written, or answers at once if that is nothing. `clock` is that
+    /// of the slot before the round.
+    fn end_round(&mut self, id: u64, mut group: Box<Group>, round: Round, clock: DotSet) {
         self.update_ownership(id, &group);
         if round.draft.deltas.is_empty() {
             self.answer_finished(&mut group, None);
@@ -129,10 +129,9 @@ impl Coordinator<'_> {
             };
         }
         let plan = round.plan.and_then(Result::ok).expect("nothing is written without a plan");
-        let is_plain = group.terms.is_read_and_write
-            && round.draft.is_plain(self.core, group.token, &group.key);
-        let needs = if holds(Rule::BatchInOrder) && !is_plain { needs } else { DotSet::EMPTY };
-        let batch = WriteBatch::new(group.key.clone(), needs, round.draft.deltas);
+        let is_read_and_write = group.terms.is_read_and_write;
+        let basis = BatchBasis { token: group.token, key: &group.key, clock, is_read_and_write };
+        let batch = basis.into_batch(self.core, round.draft);
         group.stage = Stage::Writing;
         self.state.groups.rearm(id, self.timer_after(&group));
         self.state.groups.restore(id, group);
@@ -162,28 +161,20 @@ impl Coordinator<'_> {
     fn make_room(&mut self, group: &Group, job: &Job) -> Result<(), FailureReason> {
         let commands = &job.request.commands;
         let adds = commands.commands.iter().any(Command::adds);
-        let entries =
-            self.core.store.collection(group.token, &group.key).map_or(0, |it| it.entries());
+        let stored = members_stored(self.core, group.token, &group.key);
         let clears = |it: &Command| {
             matches!(it, Command::Delete | Command::Set { .. } | Command::RemoveRange { .. })
         };
-        let removed = if commands.commands.iter().any(clears) { entries } else { 0 };
-        let named = commands.commands.iter().map(Command::weight).sum::<usize>() as u64;
+        let removed = if commands.commands.iter().any(clears) { stored } else { 0 };
         let config = &self.core.config;
         let most = match commands.is_transaction {
             true => config.members_per_transaction,
             false => config.members_per_step,
         };
-        let records = (named + removed).min(most as u64);
-        let bytes =
-            commands.size() as u64 + records * (RECORD_BYTES + group.key.as_bytes().len() as u64);
-        // A delete may use the disk's reserve, which is too small for the generous estimate.
-        let takes_room =
+        let bytes = log_bytes(&group.key, commands, (members_named(commands) + removed).min(most));
+        let spares_reserve =
             adds || commands.is_read_and_write && !commands.commands.iter().all(clears);
-        self.core.check_disk(if takes_room { bytes } else { 0 }, takes_room)?;
-        if adds && !job.has_begun {
-            self.core.check_member_memory()?;
-        }
+        Room { bytes, spares_reserve, adds_members: adds && !job.has_begun }.check(self.core)?;
         let copies = 1 + u64::from(self.core.retention(group.key.as_bytes()).is_some());
         self.core.store.keep_together(copies * bytes);
         Ok(())

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::preference::is_silent;
-use super::{Forward, Forwards, Preference, first_wait, timeout_of_replica};
+use super::wait_rules::timeout_of_replica;
+use super::{Forward, Forwards, Preference, first_wait};
 use crate::causality::open_borrowed;
 use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;

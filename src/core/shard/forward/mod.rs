@@ -17,6 +17,7 @@ mod handover;
 mod other_zone;
 mod preference;
 mod router;
+pub(super) mod wait_rules;
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, VecDeque};
@@ -25,7 +26,6 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::core::Core;
-use super::flow_control::slow_peers::PROBE_INTERVAL;
 use super::hints::Hints;
 use super::in_flight::continuations::Ready;
 use super::in_flight::typed::timeout_ms;
@@ -42,6 +42,7 @@ use crate::wire::{
 use fast_path::{Buffers, FastForward};
 use other_zone::{answer_from_other_zone, request_for_other_zone};
 use preference::{is_silent, probe};
+use wait_rules::{Quorum, next_probe, timeout_of_replica};
 
 pub(super) use handover::Handovers;
 pub(super) use preference::{Preference, can_coordinate};
@@ -313,7 +314,7 @@ impl Forwards {
             answer => {
                 self.end(id, &forward);
                 let answer = match forward.out_of_scope.contains(&from) {
-                    true => answer_from_other_zone(answer, needed(core, &forward)),
+                    true => answer_from_other_zone(answer, forward.quorum().needed(core)),
                     false => answer,
                 };
                 core.reply(forward.reply_to, forward.token, answer);
@@ -370,7 +371,7 @@ impl Forwards {
             let is_late = core.now.elapsed >= forward.hedge_at
                 || forward.pending.iter().all(|replica| is_silent(core, *replica));
             if !(forward.is_safe_to_retry && is_late) {
-                self.waiting.rearm(id, (core.now.elapsed + PROBE_INTERVAL).min(forward.deadline));
+                self.waiting.rearm(id, next_probe(core.now.elapsed, forward.deadline));
                 return self.waiting.restore(id, forward);
             }
         }
@@ -409,14 +410,13 @@ impl Forwards {
     /// Tells the client that a replica may have applied the write, and that no answer will come.
     fn reply_unknown(&mut self, core: &mut Core, id: u64, forward: Forward) {
         self.end(id, &forward);
-        core.metrics.unknowns += 1;
         let reply = PutReply {
             outcome: Outcome::Unknown,
             dot: None,
             context: Bytes::new(),
             owners: 0,
             fallbacks: 0,
-            needed: needed(core, &forward),
+            needed: forward.quorum().give_up_writes(core, 1),
             siblings: 0,
         };
         core.reply(forward.reply_to, forward.token, Response::PutReply(reply));
@@ -424,6 +424,10 @@ impl Forwards {
 }
 
 impl Forward {
+    fn quorum(&self) -> Quorum {
+        Quorum { slot: self.token.slot(), level: self.level, options: self.options }
+    }
+
     /// Moves the replica that gets a routed request next to the front of `untried`. Returns whether
     /// that is this node.
     fn advance_route(&mut self, core: &mut Core) -> bool {
@@ -460,7 +464,7 @@ fn unrouted(request: Request) -> Request {
 
 /// How long a request waits before its timer first fires.
 fn first_wait(options: Options, hedge_delay: Duration) -> Duration {
-    if options.routed { hedge_delay.min(PROBE_INTERVAL) } else { hedge_delay }
+    if options.routed { next_probe(Duration::ZERO, hedge_delay) } else { hedge_delay }
 }
 
 /// Sends the request to the next replica that is up. Does nothing if there is none.
@@ -481,13 +485,6 @@ fn send_to_next_replica(core: &mut Core, id: u64, forward: &mut Forward) {
         forward.pending.insert(replica);
         return;
     }
-}
-
-/// How many nodes the request needs.
-fn needed(core: &Core, forward: &Forward) -> u8 {
-    let view = core.view.as_ref().expect("admitted only with a ring");
-    let needed = zones::needed(view, forward.token.slot(), forward.level, forward.options);
-    u8::try_from(needed).unwrap_or(u8::MAX)
 }
 
 /// Whether the request is an available read that this node's hints may answer. A read with a floor
@@ -515,12 +512,6 @@ fn forwarded_message(core: &Core, forward: &Forward) -> Request {
     *hop.timeout_ms = timeout_of_replica(left);
     *hop.forwarded = true;
     request
-}
-
-/// The timeout in a forwarded request, in milliseconds. The replica must give up a little earlier
-/// than this node, so that its own report of a timeout still arrives.
-pub(super) fn timeout_of_replica(left: Duration) -> u32 {
-    u32::try_from((left * 9 / 10).as_millis()).unwrap_or(u32::MAX).max(1)
 }
 
 /// Whether a failure is caused by the state of one node, so that another replica may succeed.

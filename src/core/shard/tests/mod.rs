@@ -160,6 +160,7 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::DropCovered, "an_old_copy_stays_until_all_replicas_have_it"),
     (Rule::SurveyFirst, "a_command_sees_what_its_coordinator_missed"),
     (Rule::BatchInOrder, "a_batch_is_acknowledged_with_the_writes_before_it"),
+    (Rule::BatchInOrder, "a_batched_write_is_acknowledged_with_the_writes_before_it"),
     (Rule::ReportSubkeys, "a_plain_request_finds_increments_that_its_coordinator_missed"),
     (Rule::AddAgain, "adding_a_member_again_wins_over_its_removal"),
     (Rule::RunFloor, "an_increment_survives_a_delete_alone"),

@@ -26,7 +26,7 @@ impl Coordinator<'_> {
     pub(super) fn judge(&mut self, group: &mut Group) -> Vec<(Key, Delta<Value>)> {
         let actor = self.core.next_dot(group.slot()).actor.serial();
         let (mut draft, mut steps) = (self.draft_of(group, actor, Vec::new()), 0);
-        while steps <= self.core.config.members_per_step / 2
+        while steps <= self.core.config.members_per_batch()
             && let Some(mut job) = group.jobs.pop_front()
         {
             let before = draft.deltas.len();
