@@ -1,4 +1,4 @@
-//! The table of commands: each one's name, arity, key positions and handler.
+//! The table of commands: each one's name, arity, key positions, handler and batching.
 
 use bytes::Bytes;
 
@@ -24,6 +24,8 @@ use crate::ring::Token;
 use crate::types::MEMBER_BYTES_MAX;
 use crate::wire::KeyAccess;
 
+use Batching::{Never, Overwrite, OverwriteWithTtl, Read, ReadOrUpdate, Update};
+
 /// An entry of the command table.
 pub struct Command {
     /// The command's name, in capitals.
@@ -40,6 +42,24 @@ pub struct Command {
     plan: Option<Translate>,
     /// Where the command or its plan needs a serial bucket.
     serial_only: SerialOnly,
+    batching: Batching,
+}
+
+/// Whether a command travels in batches (`resp::batched`), and what it does with its key there. A
+/// command that takes several keys is batched only when it names one.
+#[derive(Clone, Copy)]
+enum Batching {
+    /// It is always sent as a request.
+    Never,
+    Read,
+    /// It changes its key, and may depend on what the key has.
+    Update,
+    /// It replaces its key with one plain write.
+    Overwrite,
+    /// It is an overwrite if it has no option or only a TTL, and otherwise a request.
+    OverwriteWithTtl,
+    /// It is a read if it has no option, and otherwise an update.
+    ReadOrUpdate,
 }
 
 /// What only a serial bucket has of a command.
@@ -95,6 +115,7 @@ impl Command {
             begin: Some(begin),
             plan: None,
             serial_only: SerialOnly::Nothing,
+            batching: Never,
         }
     }
 
@@ -108,6 +129,7 @@ impl Command {
             begin: None,
             plan: Some(plan),
             serial_only: SerialOnly::Nothing,
+            batching: Never,
         }
     }
 
@@ -147,26 +169,17 @@ impl Command {
     /// What the command does with its only key, if it can be batched with this many strings.
     #[inline]
     pub fn batched_access(&self, count: usize) -> Option<KeyAccess> {
-        let has_one_key =
-            self.keys == ONE || count == 2 && (self.name == "EXISTS" || self.kind == Kind::Deletes);
-        let has_plan = self.plan.is_some() && self.serial_only == SerialOnly::Nothing;
-        if !has_one_key || !has_plan || !self.takes(count) {
+        if !(self.keys == ONE || count == 2) || !self.takes(count) {
             return None;
         }
-        match self.kind {
-            Kind::Reads => Some(KeyAccess::Read),
-            Kind::Deletes | Kind::Renews => Some(KeyAccess::Update),
-            Kind::Changes if self.name == "GETEX" => {
-                Some(if count == 2 { KeyAccess::Read } else { KeyAccess::Update })
-            }
-            // With two more strings `SET` nearly always has a TTL, and otherwise a condition.
-            Kind::Writes if self.name == "SET" => {
-                matches!(count, 3 | 5).then_some(KeyAccess::Overwrite)
-            }
-            Kind::Writes if self.name.ends_with("SETEX") => Some(KeyAccess::Overwrite),
-            // The removal of a range may take many steps.
-            Kind::Writes if !self.name.starts_with("ZREMRANGE") => Some(KeyAccess::Update),
-            _ => None,
+        match self.batching {
+            Never => None,
+            Read => Some(KeyAccess::Read),
+            Update => Some(KeyAccess::Update),
+            Overwrite => Some(KeyAccess::Overwrite),
+            // Two more strings are nearly always a TTL, and any other number has a condition.
+            OverwriteWithTtl => matches!(count, 3 | 5).then_some(KeyAccess::Overwrite),
+            ReadOrUpdate => Some(if count == 2 { KeyAccess::Read } else { KeyAccess::Update }),
         }
     }
 
@@ -232,6 +245,13 @@ impl Command {
         Command { serial_only: SerialOnly::Plan, ..self.or(plan) }
     }
 
+    /// Lets the command travel in batches. The build fails if a shard could not run it there.
+    const fn batched(self, batching: Batching) -> Self {
+        assert!(self.plan.is_some() && matches!(self.serial_only, SerialOnly::Nothing));
+        assert!(matches!(self.keys, ONE | ALL));
+        Command { batching, ..self }
+    }
+
     /// The description of this command in the reply to `COMMAND`.
     pub fn info(&self) -> Reply {
         let mut flags = match self.kind {
@@ -274,35 +294,57 @@ const SCRIPT: (i64, i64, i64) = (3, -1, COUNTED);
 
 /// All commands. The most frequent come first, because look-ups search linearly.
 pub static COMMANDS: &[Command] = &[
-    Command::new("GET", 2, ONE, Kind::Reads, string::get).or(string::plan_get),
-    Command::new("SET", -3, ONE, Kind::Writes, string::set).or(string::plan_set),
-    Command::typed("INCR", 2, Kind::Writes, string::incr),
-    Command::typed("HGET", 3, Kind::Reads, collection::get),
-    Command::typed("HSET", -4, Kind::Writes, hash::hset),
-    Command::typed("SADD", -3, Kind::Writes, set::sadd),
-    Command::typed("HGETALL", 2, Kind::Reads, collection::all),
+    Command::new("GET", 2, ONE, Kind::Reads, string::get).or(string::plan_get).batched(Read),
+    Command::new("SET", -3, ONE, Kind::Writes, string::set)
+        .or(string::plan_set)
+        .batched(OverwriteWithTtl),
+    Command::typed("INCR", 2, Kind::Writes, string::incr).batched(Update),
+    Command::typed("HGET", 3, Kind::Reads, collection::get).batched(Read),
+    Command::typed("HSET", -4, Kind::Writes, hash::hset).batched(Update),
+    Command::typed("SADD", -3, Kind::Writes, set::sadd).batched(Update),
+    Command::typed("HGETALL", 2, Kind::Reads, collection::all).batched(Read),
     Command::new("MGET", -2, ALL, Kind::Reads, string::mget).or(string::plan_mget),
     Command::new("MSET", -3, (1, -1, 2), Kind::Writes, string::mset).or(string::plan_mset),
-    Command::new("SETEX", 4, ONE, Kind::Writes, string::setex).or(string::plan_setex),
-    Command::new("PSETEX", 4, ONE, Kind::Writes, string::setex).or(string::plan_setex),
+    Command::new("SETEX", 4, ONE, Kind::Writes, string::setex)
+        .or(string::plan_setex)
+        .batched(Overwrite),
+    Command::new("PSETEX", 4, ONE, Kind::Writes, string::setex)
+        .or(string::plan_setex)
+        .batched(Overwrite),
     Command::new("GETSET", 3, ONE, Kind::Changes, string::getset).or(string::plan_getset),
     Command::new("GETDEL", 2, ONE, Kind::Changes, string::getdel).or(string::plan_getdel),
-    Command::new("GETEX", -2, ONE, Kind::Changes, string::getex).or(string::plan_getex),
-    Command::new("DEL", -2, ALL, Kind::Deletes, key::del).or(key::plan_del),
-    Command::new("UNLINK", -2, ALL, Kind::Deletes, key::del).or(key::plan_del),
-    Command::new("EXISTS", -2, ALL, Kind::Reads, key::exists).or(key::plan_exists),
+    Command::new("GETEX", -2, ONE, Kind::Changes, string::getex)
+        .or(string::plan_getex)
+        .batched(ReadOrUpdate),
+    Command::new("DEL", -2, ALL, Kind::Deletes, key::del).or(key::plan_del).batched(Update),
+    Command::new("UNLINK", -2, ALL, Kind::Deletes, key::del).or(key::plan_del).batched(Update),
+    Command::new("EXISTS", -2, ALL, Kind::Reads, key::exists).or(key::plan_exists).batched(Read),
     Command::new("TOUCH", -2, ALL, Kind::Reads, key::exists).or(key::plan_exists),
-    Command::new("STRLEN", 2, ONE, Kind::Reads, string::strlen).or(string::plan_strlen),
-    Command::new("TYPE", 2, ONE, Kind::Reads, key::type_of).or(key::plan_type_of),
-    Command::new("EXPIRE", -3, ONE, Kind::Renews, expire::expire).or(expire::plan_expire),
-    Command::new("PEXPIRE", -3, ONE, Kind::Renews, expire::expire).or(expire::plan_expire),
-    Command::new("EXPIREAT", -3, ONE, Kind::Renews, expire::expire).or(expire::plan_expire),
-    Command::new("PEXPIREAT", -3, ONE, Kind::Renews, expire::expire).or(expire::plan_expire),
-    Command::new("PERSIST", 2, ONE, Kind::Renews, expire::persist).or(expire::plan_persist),
-    Command::new("TTL", 2, ONE, Kind::Reads, expire::ttl).or(expire::plan_ttl),
-    Command::new("PTTL", 2, ONE, Kind::Reads, expire::ttl).or(expire::plan_ttl),
-    Command::new("EXPIRETIME", 2, ONE, Kind::Reads, expire::ttl).or(expire::plan_ttl),
-    Command::new("PEXPIRETIME", 2, ONE, Kind::Reads, expire::ttl).or(expire::plan_ttl),
+    Command::new("STRLEN", 2, ONE, Kind::Reads, string::strlen)
+        .or(string::plan_strlen)
+        .batched(Read),
+    Command::new("TYPE", 2, ONE, Kind::Reads, key::type_of).or(key::plan_type_of).batched(Read),
+    Command::new("EXPIRE", -3, ONE, Kind::Renews, expire::expire)
+        .or(expire::plan_expire)
+        .batched(Update),
+    Command::new("PEXPIRE", -3, ONE, Kind::Renews, expire::expire)
+        .or(expire::plan_expire)
+        .batched(Update),
+    Command::new("EXPIREAT", -3, ONE, Kind::Renews, expire::expire)
+        .or(expire::plan_expire)
+        .batched(Update),
+    Command::new("PEXPIREAT", -3, ONE, Kind::Renews, expire::expire)
+        .or(expire::plan_expire)
+        .batched(Update),
+    Command::new("PERSIST", 2, ONE, Kind::Renews, expire::persist)
+        .or(expire::plan_persist)
+        .batched(Update),
+    Command::new("TTL", 2, ONE, Kind::Reads, expire::ttl).or(expire::plan_ttl).batched(Read),
+    Command::new("PTTL", 2, ONE, Kind::Reads, expire::ttl).or(expire::plan_ttl).batched(Read),
+    Command::new("EXPIRETIME", 2, ONE, Kind::Reads, expire::ttl).or(expire::plan_ttl).batched(Read),
+    Command::new("PEXPIRETIME", 2, ONE, Kind::Reads, expire::ttl)
+        .or(expire::plan_ttl)
+        .batched(Read),
     Command::new("MULTI", 1, NONE, Kind::Other, transaction::multi),
     Command::new("EXEC", 1, NONE, Kind::Connection, exec),
     Command::new("DISCARD", 1, NONE, Kind::Other, transaction::discard),
@@ -316,55 +358,60 @@ pub static COMMANDS: &[Command] = &[
     Command::typed("SPOP", -2, Kind::Changes, collection::pop),
     Command::typed("ZPOPMIN", -2, Kind::Changes, collection::pop),
     Command::typed("ZPOPMAX", -2, Kind::Changes, collection::pop),
-    Command::typed("INCRBY", 3, Kind::Writes, string::incr),
-    Command::typed("DECR", 2, Kind::Writes, string::incr),
-    Command::typed("DECRBY", 3, Kind::Writes, string::incr),
-    Command::typed("INCRBYFLOAT", 3, Kind::Writes, string::incrbyfloat),
-    Command::typed("HMSET", -4, Kind::Writes, hash::hset),
-    Command::typed("HMGET", -3, Kind::Reads, collection::get_many),
-    Command::typed("HDEL", -3, Kind::Writes, collection::remove),
-    Command::typed("HINCRBY", 4, Kind::Writes, hash::hincrby),
-    Command::typed("HINCRBYFLOAT", 4, Kind::Writes, hash::hincrbyfloat),
-    Command::typed("HEXISTS", 3, Kind::Reads, collection::contains),
-    Command::typed("HLEN", 2, Kind::Reads, collection::count),
-    Command::typed("HSTRLEN", 3, Kind::Reads, hash::hstrlen),
-    Command::typed("HKEYS", 2, Kind::Reads, collection::all),
-    Command::typed("HVALS", 2, Kind::Reads, collection::all),
-    Command::typed("HRANDFIELD", -2, Kind::Reads, collection::sample),
-    Command::typed("HSCAN", -3, Kind::Reads, collection::scan),
-    Command::typed("SREM", -3, Kind::Writes, collection::remove),
-    Command::typed("SISMEMBER", 3, Kind::Reads, collection::contains),
-    Command::typed("SMISMEMBER", -3, Kind::Reads, set::smismember),
-    Command::typed("SMEMBERS", 2, Kind::Reads, collection::all),
-    Command::typed("SCARD", 2, Kind::Reads, collection::count),
-    Command::typed("SRANDMEMBER", -2, Kind::Reads, collection::sample),
-    Command::typed("SSCAN", -3, Kind::Reads, collection::scan),
-    Command::typed("ZADD", -4, Kind::Writes, sorted_set::zadd),
-    Command::typed("ZINCRBY", 4, Kind::Writes, sorted_set::zadd),
-    Command::typed("ZREM", -3, Kind::Writes, collection::remove),
-    Command::typed("ZSCORE", 3, Kind::Reads, collection::get),
-    Command::typed("ZMSCORE", -3, Kind::Reads, collection::get_many),
-    Command::typed("ZCARD", 2, Kind::Reads, collection::count),
-    Command::typed("ZRANK", -3, Kind::Reads, sorted_set::zrank),
-    Command::typed("ZREVRANK", -3, Kind::Reads, sorted_set::zrank),
-    Command::typed("ZCOUNT", 4, Kind::Reads, sorted_set::zcount),
-    Command::typed("ZLEXCOUNT", 4, Kind::Reads, sorted_set::zcount),
-    Command::typed("ZRANGE", -4, Kind::Reads, sorted_set::zrange),
-    Command::typed("ZREVRANGE", -4, Kind::Reads, sorted_set::zrange),
-    Command::typed("ZRANGEBYSCORE", -4, Kind::Reads, sorted_set::zrange),
-    Command::typed("ZREVRANGEBYSCORE", -4, Kind::Reads, sorted_set::zrange),
-    Command::typed("ZRANGEBYLEX", -4, Kind::Reads, sorted_set::zrange),
-    Command::typed("ZREVRANGEBYLEX", -4, Kind::Reads, sorted_set::zrange),
+    Command::typed("INCRBY", 3, Kind::Writes, string::incr).batched(Update),
+    Command::typed("DECR", 2, Kind::Writes, string::incr).batched(Update),
+    Command::typed("DECRBY", 3, Kind::Writes, string::incr).batched(Update),
+    Command::typed("INCRBYFLOAT", 3, Kind::Writes, string::incrbyfloat).batched(Update),
+    Command::typed("HMSET", -4, Kind::Writes, hash::hset).batched(Update),
+    Command::typed("HMGET", -3, Kind::Reads, collection::get_many).batched(Read),
+    Command::typed("HDEL", -3, Kind::Writes, collection::remove).batched(Update),
+    Command::typed("HINCRBY", 4, Kind::Writes, hash::hincrby).batched(Update),
+    Command::typed("HINCRBYFLOAT", 4, Kind::Writes, hash::hincrbyfloat).batched(Update),
+    Command::typed("HEXISTS", 3, Kind::Reads, collection::contains).batched(Read),
+    Command::typed("HLEN", 2, Kind::Reads, collection::count).batched(Read),
+    Command::typed("HSTRLEN", 3, Kind::Reads, hash::hstrlen).batched(Read),
+    Command::typed("HKEYS", 2, Kind::Reads, collection::all).batched(Read),
+    Command::typed("HVALS", 2, Kind::Reads, collection::all).batched(Read),
+    Command::typed("HRANDFIELD", -2, Kind::Reads, collection::sample).batched(Read),
+    Command::typed("HSCAN", -3, Kind::Reads, collection::scan).batched(Read),
+    Command::typed("SREM", -3, Kind::Writes, collection::remove).batched(Update),
+    Command::typed("SISMEMBER", 3, Kind::Reads, collection::contains).batched(Read),
+    Command::typed("SMISMEMBER", -3, Kind::Reads, set::smismember).batched(Read),
+    Command::typed("SMEMBERS", 2, Kind::Reads, collection::all).batched(Read),
+    Command::typed("SCARD", 2, Kind::Reads, collection::count).batched(Read),
+    Command::typed("SRANDMEMBER", -2, Kind::Reads, collection::sample).batched(Read),
+    Command::typed("SSCAN", -3, Kind::Reads, collection::scan).batched(Read),
+    Command::typed("ZADD", -4, Kind::Writes, sorted_set::zadd).batched(Update),
+    Command::typed("ZINCRBY", 4, Kind::Writes, sorted_set::zadd).batched(Update),
+    Command::typed("ZREM", -3, Kind::Writes, collection::remove).batched(Update),
+    Command::typed("ZSCORE", 3, Kind::Reads, collection::get).batched(Read),
+    Command::typed("ZMSCORE", -3, Kind::Reads, collection::get_many).batched(Read),
+    Command::typed("ZCARD", 2, Kind::Reads, collection::count).batched(Read),
+    Command::typed("ZRANK", -3, Kind::Reads, sorted_set::zrank).batched(Read),
+    Command::typed("ZREVRANK", -3, Kind::Reads, sorted_set::zrank).batched(Read),
+    Command::typed("ZCOUNT", 4, Kind::Reads, sorted_set::zcount).batched(Read),
+    Command::typed("ZLEXCOUNT", 4, Kind::Reads, sorted_set::zcount).batched(Read),
+    Command::typed("ZRANGE", -4, Kind::Reads, sorted_set::zrange).batched(Read),
+    Command::typed("ZREVRANGE", -4, Kind::Reads, sorted_set::zrange).batched(Read),
+    Command::typed("ZRANGEBYSCORE", -4, Kind::Reads, sorted_set::zrange).batched(Read),
+    Command::typed("ZREVRANGEBYSCORE", -4, Kind::Reads, sorted_set::zrange).batched(Read),
+    Command::typed("ZRANGEBYLEX", -4, Kind::Reads, sorted_set::zrange).batched(Read),
+    Command::typed("ZREVRANGEBYLEX", -4, Kind::Reads, sorted_set::zrange).batched(Read),
+    // The removal of a range is not batched, because it may take many steps.
     Command::typed("ZREMRANGEBYRANK", 4, Kind::Writes, sorted_set::zremrange),
     Command::typed("ZREMRANGEBYSCORE", 4, Kind::Writes, sorted_set::zremrange),
     Command::typed("ZREMRANGEBYLEX", 4, Kind::Writes, sorted_set::zremrange),
-    Command::typed("ZRANDMEMBER", -2, Kind::Reads, collection::sample),
-    Command::typed("ZSCAN", -3, Kind::Reads, collection::scan),
+    Command::typed("ZRANDMEMBER", -2, Kind::Reads, collection::sample).batched(Read),
+    Command::typed("ZSCAN", -3, Kind::Reads, collection::scan).batched(Read),
     Command::new("SINTER", -2, ALL, Kind::Reads, set::combine).or_serial(set::plan_combine),
     Command::new("SUNION", -2, ALL, Kind::Reads, set::combine).or_serial(set::plan_combine),
     Command::new("SDIFF", -2, ALL, Kind::Reads, set::combine).or_serial(set::plan_combine),
-    Command::new("GETRANGE", 4, ONE, Kind::Reads, string::getrange).or(string::plan_getrange),
-    Command::new("SUBSTR", 4, ONE, Kind::Reads, string::getrange).or(string::plan_getrange),
+    Command::new("GETRANGE", 4, ONE, Kind::Reads, string::getrange)
+        .or(string::plan_getrange)
+        .batched(Read),
+    Command::new("SUBSTR", 4, ONE, Kind::Reads, string::getrange)
+        .or(string::plan_getrange)
+        .batched(Read),
     Command::script("EVALSHA", Kind::Changes),
     Command::script("EVAL", Kind::Changes),
     Command::script("EVALSHA_RO", Kind::Reads),

@@ -196,6 +196,33 @@ fn a_transaction_ends_only_when_the_client_ends_it() {
 }
 
 #[test]
+fn a_command_is_batched_as_its_row_and_its_arguments_say() {
+    use crate::wire::KeyAccess::{Overwrite, Read, Update};
+    let cases = [
+        ("GET k", Some(Read)),
+        ("GET k extra", None),
+        ("SET k v", Some(Overwrite)),
+        ("SET k v EX 5", Some(Overwrite)),
+        ("SET k v NX", None),
+        ("PSETEX k 5 v", Some(Overwrite)),
+        ("GETEX k", Some(Read)),
+        ("GETEX k PERSIST", Some(Update)),
+        ("EXISTS k", Some(Read)),
+        ("EXISTS k l", None),
+        ("DEL k", Some(Update)),
+        ("DEL k l", None),
+        ("SADD k a b", Some(Update)),
+        ("ZREMRANGEBYRANK k 0 1", None),
+        ("LPUSH k a", None),
+    ];
+    for (line, access) in cases {
+        let words = Vec::from_iter(line.split(' ').map(|it| format!("${}\r\n{it}\r\n", it.len())));
+        let bytes = format!("*{}\r\n{}", words.len(), words.concat());
+        assert_eq!(Batchable::of(bytes.as_bytes()).map(|it| it.access), access, "{line}");
+    }
+}
+
+#[test]
 fn only_what_the_parser_takes_for_a_whole_command_is_batched() {
     let set = b"*3\r\n$3\r\nSET\r\n$3\r\nbob\r\n$10\r\n0123456789\r\n";
     let found = Batchable::of(set).expect("it qualifies");
