@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 
 use crate::batch::{ENOUGH, Exercised, replay_command, run_seeds};
 use crate::{Options, Profile, run};
+use clap::builder::RangedI64ValueParser;
 use clap::{Parser, Subcommand};
+use ringdove::ring::{Feature, PROTOCOL_UNSWITCHED};
 
 /// Run whole Ringdove clusters on virtual time, each from one seed, and check every promise.
 #[derive(Debug, Parser)]
@@ -40,6 +42,9 @@ enum Command {
         /// Keep the index on the disk, with a cache of a few entries, and damage its files.
         #[arg(long)]
         small_cache: bool,
+        /// Hold the cluster at this protocol, or at the oldest that a history's clients can use.
+        #[arg(long, value_parser = protocol())]
+        protocol: Option<u16>,
         #[command(flatten)]
         switch: Switch,
         /// Stop after this many failures.
@@ -62,6 +67,9 @@ enum Command {
         /// Keep the index on the disk, as in the run.
         #[arg(long)]
         small_cache: bool,
+        /// The protocol, as in the run.
+        #[arg(long, value_parser = protocol())]
+        protocol: Option<u16>,
         #[command(flatten)]
         switch: Switch,
         /// Write the clients' requests and answers to this file, a JSON object per line, and do not
@@ -138,6 +146,10 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
     if first < end { Ok(first..end) } else { Err(wrong()) }
 }
 
+fn protocol() -> RangedI64ValueParser<u16> {
+    clap::value_parser!(u16).range(i64::from(PROTOCOL_UNSWITCHED)..=Feature::NEWEST_PROTOCOL.into())
+}
+
 #[cfg(feature = "canaries")]
 fn rule(text: &str) -> Result<ringdove::rules::Rule, String> {
     let mut rules = ringdove::rules::Rule::ALL.into_iter();
@@ -155,19 +167,38 @@ macro_rules! say {
 /// succeeded.
 pub fn main(arguments: impl IntoIterator<Item = OsString>, out: &mut dyn Write) -> bool {
     match Arguments::parse_from(arguments).command {
-        Command::Run { seeds, nodes, profile, disks_stay, small_cache, switch, failures } => {
+        Command::Run {
+            seeds,
+            nodes,
+            profile,
+            disks_stay,
+            small_cache,
+            protocol,
+            switch,
+            failures,
+        } => {
             let nodes = nodes.map(|nodes| nodes as usize);
             let options = Options {
                 nodes,
                 profile,
                 disks_stay,
                 small_cache,
+                protocol,
                 broken: switch.broken(),
                 ..Options::default()
             };
             run_batch(out, seeds, options, failures)
         }
-        Command::Replay { seed, nodes, profile, disks_stay, small_cache, switch, export } => {
+        Command::Replay {
+            seed,
+            nodes,
+            profile,
+            disks_stay,
+            small_cache,
+            protocol,
+            switch,
+            export,
+        } => {
             let nodes = nodes.map(|nodes| nodes as usize);
             let (trace, exported) = (export.is_none(), export.is_some());
             let options = Options {
@@ -175,6 +206,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, out: &mut dyn Write) 
                 profile,
                 disks_stay,
                 small_cache,
+                protocol,
                 trace,
                 export: exported,
                 broken: switch.broken(),

@@ -184,6 +184,12 @@ counts! {
     batched "batched commands",
     /// Batched commands that were sent again as requests.
     declined "declined commands",
+    /// Histories of a cluster before its first protocol switch.
+    protocol_6_runs "histories at protocol 6",
+    /// Histories of a cluster that has switched to protocol 7.
+    protocol_7_runs "histories at protocol 7",
+    /// Histories of a cluster that has switched to protocol 8.
+    protocol_8_runs "histories at protocol 8",
     /// Reads of the past that were compared with the calls.
     snapshots "snapshots checked",
     /// Those of them that were made during the faults.
@@ -373,13 +379,20 @@ impl Counts {
     /// Exercised only where clients use the options of requests.
     const ZONES: [&str; 3] = ["of these within a zone", "short reads", "short writes"];
 
-    /// The labels of the first and the last counter that only clients which send commands, or wait
-    /// for changes, reach.
+    /// The labels of the first and the last counter that only other profiles than `mixed` reach,
+    /// mostly through clients that send commands or wait for changes.
     const OF_COMMANDS: [&str; 2] = ["ok calls", "counters shrunk"];
 
     /// The labels of the first counter that runs of the profile `all` must reach, and of the one
     /// after the last.
     const OF_ALL: [&str; 2] = ["transactions", "stages of directed histories"];
+
+    /// Counts a history that has ended with this protocol, if that is an older one.
+    pub(crate) fn note_protocol(&mut self, protocol: u16) {
+        self.protocol_6_runs += u64::from(protocol == 6);
+        self.protocol_7_runs += u64::from(protocol == 7);
+        self.protocol_8_runs += u64::from(protocol == 8);
+    }
 
     /// The counters that only runs with sites must reach, with their labels.
     pub fn of_sites(&self) -> Vec<(&'static str, u64)> {

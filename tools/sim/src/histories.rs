@@ -172,6 +172,15 @@ fn whole_nodes_report_a_sick_one_and_shield_their_clients_from_it() {
 }
 
 #[test]
+fn histories_with_older_protocols_keep_every_promise() {
+    exercising(
+        0..600,
+        Profile::Older,
+        claims!(protocol_6_runs, protocol_7_runs, protocol_8_runs, renewals, expired, ok_calls),
+    );
+}
+
+#[test]
 fn histories_with_crashes_keep_every_promise() {
     exercising(3_000_000..3_000_300, Profile::Crashes, claims!(power_losses, restarts));
 }
@@ -251,8 +260,9 @@ fn new_seeds_of_every_profile_keep_every_promise() {
     }
 }
 
-/// Seeds that once broke a promise: `SEED [nodes N] [profile NAME] [disks stay] [cache small]`, and
-/// after a `#` what it found.
+/// Seeds that once broke a promise, each with the options of that history:
+/// `SEED [nodes N] [profile NAME] [disks stay] [cache small] [protocol N]`, and after a `#` what it
+/// found.
 #[test]
 fn regression_seeds_pass() {
     for line in include_str!("../seeds.txt").lines().skip(2) {
@@ -276,6 +286,7 @@ fn regression_seeds_pass() {
                     assert_eq!(value, "small", "the cache is small, or nothing is said of it");
                     options.small_cache = true;
                 }
+                "protocol" => options.protocol = Some(value.parse().expect("a protocol")),
                 other => panic!("{other:?} is no word of this list"),
             }
         }

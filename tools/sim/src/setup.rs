@@ -13,8 +13,8 @@ use ringdove::causality::Secret;
 use ringdove::key::{DEFAULT_BUCKET, Key};
 use ringdove::ring::steps::set_goals;
 use ringdove::ring::{
-    BucketPattern, ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, Slot, Token,
-    found,
+    BucketPattern, BucketPolicy, ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings,
+    Slot, Token, found,
 };
 use ringdove::storage::MemoryDisk;
 use ringdove::types::DataType;
@@ -110,14 +110,17 @@ pub(crate) fn member(
     }
 }
 
-/// The founding ring, with every feature on that the mix uses.
+/// The founding ring, with the protocol and the policy of the mix.
 pub(crate) fn ring(mix: &Mix) -> Ring {
     let founder = |place| member(mix, place, MemberNumber(place as u16 + 1), 1, Epoch(1));
     let members = (0..mix.shards.len()).map(founder).collect();
     let settings = Settings { copies: mix.copies, ..Settings::default() };
-    let mut ring = found(ClusterId(1), Secret([7; 16]), members, settings).with_all_features();
-    if !mix.is_routing {
-        ring.protocol = ringdove::ring::Feature::Serial.protocol();
+    let mut ring = found(ClusterId(1), Secret([7; 16]), members, settings);
+    ring.protocol = mix.protocol;
+    if !mix.coordinator.is_preferred() {
+        let mut policy = BucketPolicy::default();
+        policy.coordinator = mix.coordinator;
+        ring.policies.set(&all_buckets(), Some(policy));
     }
     if let Some(sites) = &mix.sites {
         // No key is written yet, so partitions can be at their goals from the start.

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringdove::ring::Epoch;
+use ringdove::ring::{Epoch, Feature};
 use ringdove::shard::Origin;
 use ringdove::types::{Content, DataType, Range};
 use ringdove::wire::{
@@ -296,11 +296,11 @@ impl Callers {
     }
 }
 
-/// Makes a request as a Redis client would, if the run has routing. With faults that applies to
+/// Makes a request as a Redis client would, if the protocol has routing. With faults that applies to
 /// every other request.
 fn as_from_redis(cluster: &Cluster, mut request: Request, id: usize) -> Request {
     let is_exact = cluster.mix.commands.as_ref().is_some_and(|mix| mix.is_exact);
-    if !cluster.mix.is_routing || !is_exact && id % 2 == 1 {
+    if !cluster.mix.has(Feature::Coordinator) || !is_exact && id % 2 == 1 {
         return request;
     }
     match &mut request {

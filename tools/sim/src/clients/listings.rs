@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use ringdove::key::DEFAULT_BUCKET;
-use ringdove::ring::{Epoch, Slot, Token};
+use ringdove::ring::{Epoch, Feature, Slot, Token};
 use ringdove::shard::{Origin, merge_pages, merge_sorted_pages};
 use ringdove::wire::{
     ClusterAnswer, Frame, KeyBounds, KeyPage, KeyQuery, Request, Response, TypedKeyPage,
@@ -140,8 +140,9 @@ impl Lister {
             limit: if mix.is_whole { 100 } else { self.rng.pick(&[1, 2, 100]) },
         };
         let is_export = self.rng.chance(mix.exports);
-        // Byte order needs an index with files, and the newest protocol.
-        if cluster.mix.index.is_none() || !cluster.mix.is_routing || self.rng.chance(0.3) {
+        // Byte order needs an index with files.
+        let is_sorted = cluster.mix.index.is_some() && cluster.mix.has(Feature::SortedKeys);
+        if !is_sorted || self.rng.chance(0.3) {
             return Listing { query, bounds: None, is_export };
         }
         let mut bound = || match self.rng.chance(0.3) {

@@ -171,6 +171,7 @@ pub(super) fn draw_faults(
             | Profile::Batched
             | Profile::History
             | Profile::Whole
+            | Profile::Older
             | Profile::Transactions => older || some_more,
             Profile::Calm => false,
             Profile::Splits | Profile::Renewals => !fault.of_nodes(),

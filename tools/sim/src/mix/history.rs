@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringdove::ring::CLOCK_SKEW_MAX_MS;
+use ringdove::ring::{CLOCK_SKEW_MAX_MS, CoordinatorChoice};
 
 use super::commands::Variant;
 use super::{Fault, Mix, Profile};
@@ -37,6 +37,6 @@ impl Mix {
         weights.filter(|(fault, _)| **fault == Fault::Clock).for_each(|(_, it)| *it = 0.0);
         let think = Duration::from_millis(rng.pick(&[100, 400]));
         let history = HistoryMix { period_ms: rng.pick(&PERIODS_MS), think };
-        Mix { is_routing: true, history: Some(history), ..mix }
+        Mix { coordinator: CoordinatorChoice::Preferred, history: Some(history), ..mix }
     }
 }

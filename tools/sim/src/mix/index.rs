@@ -50,9 +50,6 @@ impl Mix {
             fault_every: Some(rng.micros(100_000, 1_000_000)).filter(|_| has_faults),
             job: rng.pick(&[(100, 1_000), (1_000, 20_000), (10_000, 500_000)]),
         });
-        // Lists in byte order come with the same protocol switch as routing, which stages rule out.
-        let is_directed = self.commands.as_ref().is_some_and(|it| !it.stages.is_empty());
-        self.is_routing |= self.lists.is_some() && !is_directed && rng.chance(0.7);
     }
 
     /// Whether nodes are killed in this run.

@@ -10,6 +10,7 @@ mod commands;
 mod faults;
 mod history;
 mod index;
+mod protocols;
 mod routed;
 mod sites;
 mod stages;
@@ -21,6 +22,7 @@ mod workload;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use ringdove::ring::{CoordinatorChoice, Feature};
 use ringdove::shard::ShardConfig;
 use ringdove::wire::Level;
 
@@ -45,6 +47,9 @@ const COPIES: usize = 3;
 /// The probability that replica sets change in a mixed run with more nodes than replicas. That
 /// makes about half of all mixed runs.
 const MOVING: f64 = 0.75;
+/// The probability that the buckets of a run let any replica coordinate. With the preferred
+/// replica, two coordinators of one key meet only after a fault.
+const ANY_COORDINATOR: f64 = 0.3;
 
 /// The kinds of faults that a run may draw from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -87,8 +92,8 @@ pub enum Profile {
     /// Every feature on the same keys, with listings and short pauses, under the faults of another
     /// profile.
     All,
-    /// Like another profile, but commands go to their preferred replica. Every fifth history has no
-    /// faults, and its writes must have a serial order.
+    /// Like another profile, but commands always go to their preferred replica. Every fifth history
+    /// has no faults, and its writes must have a serial order.
     Routed,
     /// Like `routed`, but reads and small writes at the level quorum travel in batches, as those of
     /// Redis clients do.
@@ -99,6 +104,8 @@ pub enum Profile {
     Transactions,
     /// Whole nodes, whose real failure detectors meet one slow or hung disk, broken link or restart.
     Whole,
+    /// Like another profile, but the cluster has not switched to the newest protocol.
+    Older,
 }
 
 /// How the network behaves apart from splits.
@@ -183,8 +190,10 @@ pub(crate) struct Mix {
     pub(crate) takes_new_id: bool,
     /// Whether the real leader's logic drives the ring, instead of random steps.
     pub(crate) led: bool,
-    /// Whether commands and some plain writes go to the preferred replica of their key.
-    pub(crate) is_routing: bool,
+    /// The protocol that the cluster has switched to.
+    pub(crate) protocol: u16,
+    /// Which replica coordinates commands and routed writes, by the policy of all buckets.
+    pub(crate) coordinator: CoordinatorChoice,
     /// Whether the requests that qualify are sent as batched commands.
     pub(crate) is_batching: bool,
     /// The distances and copies of the zones, if the run has sites.
@@ -206,6 +215,7 @@ impl Mix {
             Profile::History => return Mix::draw_with_history(seed, nodes),
             Profile::Transactions => return Mix::draw_with_bank(seed, nodes),
             Profile::Whole => return Mix::draw_whole(seed, nodes),
+            Profile::Older => return Mix::draw_older(seed, nodes),
             _ => {}
         }
         let profile = if is_mixed_with_sites(seed, profile) { Profile::Sites } else { profile };
@@ -238,7 +248,8 @@ impl Mix {
             moves: draw_moves(seed, profile, nodes),
             takes_new_id: false,
             led: matches!(profile, Profile::Led | Profile::Sites),
-            is_routing: false,
+            protocol: Feature::NEWEST_PROTOCOL,
+            coordinator: draw_coordinator(seed, profile),
             is_batching: false,
             sites: None,
             commands: None,
@@ -329,6 +340,15 @@ fn is_mixed_with_sites(seed: u64, profile: Profile) -> bool {
     profile == Profile::Mixed && seed % 10 == 3
 }
 
+/// Draws the coordinator from a separate stream. With sites, the operator replaces the policy.
+fn draw_coordinator(seed: u64, profile: Profile) -> CoordinatorChoice {
+    let is_any = SimRng::new(seed, "coordinator mix").chance(ANY_COORDINATOR);
+    match is_any && profile != Profile::Sites {
+        true => CoordinatorChoice::Any,
+        false => CoordinatorChoice::Preferred,
+    }
+}
+
 /// Draws the interval of retirement from a separate stream, so that the rest of a mix is unchanged.
 fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
     let rng = &mut SimRng::new(seed, "closing mix");
@@ -343,6 +363,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
         | Profile::Batched
         | Profile::History
         | Profile::Whole
+        | Profile::Older
         | Profile::Transactions => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
         Profile::Sites => 0.15,
@@ -371,6 +392,7 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         | Profile::Batched
         | Profile::History
         | Profile::Whole
+        | Profile::Older
         | Profile::Transactions => false,
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
@@ -434,6 +456,7 @@ impl Conditions {
             | Profile::Batched
             | Profile::History
             | Profile::Whole
+            | Profile::Older
             | Profile::Transactions => rng.chance(0.6),
             Profile::Splits | Profile::Renewals | Profile::Sites => rng.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,

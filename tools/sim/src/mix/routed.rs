@@ -1,10 +1,10 @@
 //! The mixes of the profiles `routed` and `batched`, in which commands go to the preferred replica of their key.
 //!
-//! All other profiles keep the ring at the protocol before, so that every replica coordinates. That
-//! is what a bucket with `--coordinator any` does, and what failures lead to.
+//! The profiles that they draw from have `--coordinator any` in some of their histories.
 
 use std::time::Duration;
 
+use ringdove::ring::CoordinatorChoice;
 use ringdove::wire::Level;
 
 use super::commands::Variant;
@@ -37,14 +37,17 @@ impl Mix {
         if mix.commands.as_ref().is_some_and(|commands| !commands.stages.is_empty()) {
             mix = Mix::draw_with_commands(seed, nodes, Variant::Ordinary);
         }
-        Mix { is_routing: true, ..mix }
+        Mix { coordinator: CoordinatorChoice::Preferred, ..mix }
     }
 
     /// The same for the profile `batched`. Most requests have the level that batches need.
     pub(super) fn draw_batched(seed: u64, nodes: Option<usize>) -> Mix {
         // Removals rarely meet a renewal that their replica has missed, so they get more histories.
         let mut mix = match seed % 5 {
-            4 => Mix { is_routing: true, ..Mix::draw(seed, nodes, Profile::Renewals) },
+            4 => Mix {
+                coordinator: CoordinatorChoice::Preferred,
+                ..Mix::draw(seed, nodes, Profile::Renewals)
+            },
             _ => Mix::draw_routed(seed, nodes),
         };
         mix.workload.levels.extend([Level::Quorum; 3]);

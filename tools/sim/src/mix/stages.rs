@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use ringdove::ring::CoordinatorChoice;
 use ringdove::types::DataType;
 
 use super::{CommandMix, Mix};
@@ -216,6 +217,8 @@ impl Rounds<'_> {
 impl Mix {
     /// Turns a mix without faults into a directed one, and returns its commands.
     pub(super) fn direct(&mut self, rng: &mut SimRng, plot: Plot, of: CommandMix) -> CommandMix {
+        // The stages choose the coordinators of their calls.
+        self.coordinator = CoordinatorChoice::Any;
         // Requests are short beside the pauses, so that the stages keep their order of events.
         self.conditions.delay.1 = self.conditions.delay.1.min(5_000);
         self.disks.sync.1 = self.disks.sync.1.min(20_000);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringdove::ring::{Slot, Token};
+use ringdove::ring::{CoordinatorChoice, Slot, Token};
 
 use super::commands::FAULTS_OF;
 use super::{Mix, Profile};
@@ -62,6 +62,6 @@ impl Mix {
             deeds: [2.0, 4.0, rng.pick(&[0.0, 2.0]), rng.pick(&[0.0, 2.0]), rng.pick(&[0.0, 3.0])],
             is_calm,
         };
-        Mix { is_routing: true, bank: Some(bank), ..mix }
+        Mix { coordinator: CoordinatorChoice::Preferred, bank: Some(bank), ..mix }
     }
 }

@@ -7,6 +7,8 @@
 
 use std::time::Duration;
 
+use ringdove::ring::CoordinatorChoice;
+
 use super::{COPIES, Mix, Profile};
 use crate::random::SimRng;
 
@@ -76,6 +78,11 @@ impl Mix {
             mix.workload.ops = 8 * mix.workload.sessions;
             mix.workload.think = Duration::from_secs(3);
         }
-        Mix { is_routing: true, is_batching: seed % 20 >= 10, trouble: Some(trouble), ..mix }
+        Mix {
+            coordinator: CoordinatorChoice::Preferred,
+            is_batching: seed % 20 >= 10,
+            trouble: Some(trouble),
+            ..mix
+        }
     }
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use crate::mix::Mix;
 
+use ringdove::ring::Feature;
 use ringdove::storage::{DiskCall, MemoryDisk};
 
 use crate::Options;
@@ -104,6 +105,7 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
         world.cluster.count_index(node);
     }
     world.cluster.check_final_state(&final_reads);
+    world.cluster.counts.note_protocol(world.cluster.ring.protocol);
     world.cluster.counts.site_runs += u64::from(world.cluster.mix.sites.is_some());
     world.cluster.counts.moving_runs += u64::from(world.cluster.counts.settled > 0);
     for disk in world.cluster.nodes.iter().flat_map(|node| &node.disks) {
@@ -187,10 +189,10 @@ impl World {
     }
 
     pub(super) fn settle(&mut self) {
-        // A routed renewal can end as a TTL record. One whose writer had seen a dot that is lost stays
+        // A renewal can end as a TTL record. One whose writer had seen a dot that is lost stays
         // until that actor is retired, as it always is in a real cluster.
-        let Mix { is_routing, workload, retirement, .. } = &self.cluster.mix;
-        if *is_routing
+        let Mix { workload, retirement, .. } = &self.cluster.mix;
+        if self.cluster.mix.has(Feature::Coordinator)
             && workload.renewals > 0.0
             && retirement.is_none()
             && !self.cluster.disks_kept()
