@@ -182,6 +182,10 @@ counts! {
     exact_calls "routed calls in order",
     /// Requests that were served as batched commands.
     batched "batched commands",
+    /// Batches of which several commands were served.
+    shared_batches "batches that served several",
+    /// Batches of several commands that one node passed on to another.
+    shared_forwards "forwarded batches of several",
     /// Batched commands that were sent again as requests.
     declined "declined commands",
     /// Histories of a cluster before its first protocol switch.

@@ -11,14 +11,14 @@
 
 use std::collections::BTreeSet;
 
-use ringdove::causality::{Dot, DotSet};
+use ringdove::causality::{Delta, Dot, DotSet, Value};
 use ringdove::key::Key;
 use ringdove::ring::Slot;
 use ringdove::shard::{Effect, Event, Shard};
 use ringdove::storage::{HintHead, Store as Log, ValuePointer};
 use ringdove::wire::{
-    BatchedMessage, Frame, KeepHint, Payload, PeerMessage, Relay, Request, Response, Store,
-    StoreReason,
+    BatchedMessage, CommandBatch, Frame, KeepHint, Payload, PeerMessage, Relay, Request, Response,
+    Store, StoreReason,
 };
 
 use crate::batched::requests_in;
@@ -107,6 +107,34 @@ impl Observer {
         for (slot, dot, op, context) in self.new_values(history, node, shard, |_, _| true) {
             self.note_seen(history, slot, dot, op, &context);
             self.minted(history, slot, dot, op);
+        }
+    }
+
+    /// Notes the dots of the overwrites of a batch, from the frames of its step. One of them may
+    /// have replaced another already, and their replies name no dots.
+    pub(crate) fn note_batched_mints(
+        &mut self,
+        history: &mut History,
+        overwrites: &[u128],
+        effects: &[Effect],
+    ) {
+        let mut left = Vec::from_iter(overwrites.iter().filter_map(|it| history.by_operation(*it)));
+        for (slot, key, delta) in effects.iter().filter_map(sent_write) {
+            let is_first_write = |dot: &Dot| !delta.context.contains(*dot);
+            let is_new = |dot: &Dot| self.op(slot, *dot).is_none();
+            let Some(dot) = delta.dots().next().filter(is_first_write).filter(is_new) else {
+                continue;
+            };
+            // A delete names no operation, but the commands for one key run in their order.
+            let fits = |op: &Op| match delta.values.first() {
+                Some((_, value)) => value.meta.operation == History::operation(op.id),
+                None => op.kind == Kind::Delete && history.keys[op.key].key == *key,
+            };
+            if let Some(at) = left.iter().position(|op| fits(history.op(*op))) {
+                let op = left.remove(at);
+                self.note_seen(history, slot, dot, op, &delta.context);
+                self.minted(history, slot, dot, op);
+            }
         }
     }
 
@@ -207,19 +235,7 @@ impl Observer {
     /// Records the contexts of the second writes among these effects. For a delete, only the
     /// response may tell which operation it was.
     pub(crate) fn note_seconds(&mut self, history: &mut History, effects: &[Effect]) {
-        for effect in effects {
-            let Effect::Send(_, Frame { slot, message, .. }) = effect else { continue };
-            let (key, delta) = match message {
-                Payload::Peer(PeerMessage::Store(Store {
-                    key,
-                    delta,
-                    reason: StoreReason::Write,
-                    ..
-                }))
-                | Payload::Relay(Relay { store: Store { key, delta, .. }, .. })
-                | Payload::Peer(PeerMessage::KeepHint(KeepHint { key, delta, .. })) => (key, delta),
-                _ => continue,
-            };
+        for (slot, key, delta) in effects.iter().filter_map(sent_write) {
             let Some(dot) = delta.dots().next().filter(|dot| delta.context.contains(*dot)) else {
                 continue;
             };
@@ -232,7 +248,7 @@ impl Observer {
                 |op: &OpId| history.op(*op).attempts.iter().any(|(attempt, _)| *attempt == dot);
             if !ops.iter().any(noted) {
                 ops.into_iter()
-                    .for_each(|op| self.note_seen(history, *slot, dot, op, &delta.context));
+                    .for_each(|op| self.note_seen(history, slot, dot, op, &delta.context));
             }
         }
     }
@@ -349,6 +365,41 @@ impl Observer {
     }
 }
 
+fn batch_in(event: &Event) -> Option<&CommandBatch> {
+    match event {
+        Event::Commands(_, batch)
+        | Event::Peer(
+            _,
+            Frame { message: Payload::Batched(BatchedMessage::Commands(batch)), .. },
+        ) => Some(batch),
+        _ => None,
+    }
+}
+
+/// If the event is a batch of commands, returns the operation IDs of its overwrites, in order.
+pub(crate) fn overwrites_in(event: &Event) -> Vec<u128> {
+    let operation = |request| match request {
+        Request::Put(write) => Some(write.put.operation),
+        _ => None,
+    };
+    batch_in(event).into_iter().flat_map(requests_in).filter_map(operation).collect()
+}
+
+/// The write that an effect sends to a replica or a fallback, if it sends one.
+fn sent_write(effect: &Effect) -> Option<(Slot, &Key, &Delta<Value>)> {
+    let Effect::Send(_, Frame { slot, message, .. }) = effect else { return None };
+    match message {
+        Payload::Peer(PeerMessage::Store(Store {
+            key, delta, reason: StoreReason::Write, ..
+        }))
+        | Payload::Relay(Relay { store: Store { key, delta, .. }, .. })
+        | Payload::Peer(PeerMessage::KeepHint(KeepHint { key, delta, .. })) => {
+            Some((*slot, key, delta))
+        }
+        _ => None,
+    }
+}
+
 /// If the event is a write request, returns its operation and the state of its key before the step.
 pub(crate) fn before_mint(
     history: &History,
@@ -363,12 +414,12 @@ pub(crate) fn before_mint(
     let operation = match event {
         Event::Client(_, Frame { message: request, .. })
         | Event::Peer(_, Frame { message: Payload::Request(request), .. }) => operation(request),
-        Event::Commands(_, batch)
-        | Event::Peer(
-            _,
-            Frame { message: Payload::Batched(BatchedMessage::Commands(batch)), .. },
-        ) => requests_in(batch).find_map(|request| operation(&request)),
-        _ => None,
+        _ => {
+            // All dots of the step count as the operation's, so no other command may write.
+            let batch = batch_in(event)?;
+            let writes = batch.iter().filter(|command| command.access.writes()).count();
+            requests_in(batch).find_map(|request| operation(&request)).filter(|_| writes == 1)
+        }
     };
     let op = history.by_operation(operation?)?;
     let running = &node.process.as_ref()?.shards[shard].shard;

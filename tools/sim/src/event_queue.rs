@@ -16,6 +16,7 @@ use ringdove::wire::{ExchangeRole, Frame, Payload, Request, Response, SideEffect
 
 use crate::calls::CallId;
 use crate::history::OpId;
+use crate::world::batched::Destination;
 
 /// A future event. `start` identifies the process of the node that the event is meant for.
 #[derive(Debug)]
@@ -50,6 +51,8 @@ pub(crate) enum SimEvent {
     List { turn: u64 },
     /// A client of the bank may make its next request.
     Teller { teller: usize },
+    /// A batch takes no further commands, and goes to its shard.
+    SendBatch(Destination),
     /// A batched command was declined, and its node sends it as a request.
     Declined { node: usize, start: u64, origin: Origin, frame: Box<Frame<Request>> },
     /// The answer to a step of a transaction reaches the shard that has taken it.
@@ -123,6 +126,7 @@ impl SimEvent {
         match self {
             SimEvent::Arrive { to, .. } => Some((*to, None)),
             SimEvent::Request { node, start, .. }
+            | SimEvent::SendBatch(Destination { node, start, .. })
             | SimEvent::Declined { node, start, .. }
             | SimEvent::StepAnswered { node, start, .. }
             | SimEvent::Tick { node, start, .. }

@@ -149,7 +149,11 @@ fn routed_commands_are_exact_without_faults_and_keep_every_promise_with_them() {
 
 #[test]
 fn batched_commands_keep_every_promise_of_requests() {
-    exercising(0..600, Profile::Batched, claims!(batched, declined, exact_calls, unknown_calls));
+    exercising(
+        0..600,
+        Profile::Batched,
+        claims!(batched, shared_batches, shared_forwards, declined, exact_calls, unknown_calls),
+    );
 }
 
 #[test]

@@ -19,6 +19,7 @@ use ringdove::storage::{
     ValuePointer,
 };
 
+use crate::batched::ObservedRunner;
 use crate::event_queue::SimEvent;
 
 /// What an exact clock shows when a run begins, in milliseconds since 1970.
@@ -300,16 +301,17 @@ impl Node {
         let mut running = Vec::new();
         let clock = HybridClock::default();
         for (index, store) in stores.into_iter().enumerate() {
+            let seed = start.seed.wrapping_add(index as u64);
             let config = ShardConfig {
                 shard: index as u16,
                 shards,
                 actor_nonce: actor_nonce.actor_nonce(),
-                seed: start.seed.wrapping_add(index as u64),
+                seed,
                 ..start.config.clone()
             };
             let mut shard = Shard::new(store, config);
             shard.share_clock(clock.clone());
-            shard.set_command_runner(Box::new(crate::batched::Runner));
+            shard.set_command_runner(Box::new(ObservedRunner::new(seed)));
             running.push(Running {
                 shard,
                 tick_at: None,

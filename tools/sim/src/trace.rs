@@ -14,7 +14,7 @@ use ringdove::wire::{
     Request, Response,
 };
 
-use crate::batched::{decode, requests_in};
+use crate::batched::{requests_in, split};
 
 /// The lines so far, if they are kept.
 #[derive(Debug, Default)]
@@ -145,7 +145,10 @@ impl Brief for Payload {
             }
             Payload::Batched(BatchedMessage::Replies(replies)) => {
                 let brief = |(_, reply)| match reply {
-                    BatchedReply::Done(bytes) => decode::<Response>(bytes).message.brief(),
+                    BatchedReply::Done(bytes) => {
+                        let (observed, reply) = split::<Response>(bytes);
+                        format!("{} \"{}\"", observed.message.brief(), reply.escape_ascii())
+                    }
                     other => format!("{other:?}"),
                 };
                 format!("replies {}", Vec::from_iter(replies.iter().map(brief)).join(", "))

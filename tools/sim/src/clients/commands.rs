@@ -25,6 +25,8 @@ use crate::random::SimRng;
 
 /// The driver in the origin of a call, which tells its answer from that of a plain operation.
 pub(crate) const DRIVER: u16 = 1;
+/// The request number of the first call. Plain operations count their requests from 1.
+const FIRST_REQUEST: u64 = 1 << 40;
 /// The least and greatest TTL, in milliseconds.
 const TTL_MS: (u64, u64) = (50, 4_000);
 /// The same where writes must have a serial order. These TTLs end after the last call.
@@ -187,6 +189,9 @@ impl Callers {
 
     fn choose_node(&mut self, cluster: &Cluster, session: usize) -> usize {
         let nodes = cluster.nodes.len();
+        if let Some(pipelines) = cluster.mix.pipelines() {
+            return pipelines.node(cluster.now, nodes);
+        }
         let Some(Stage { target, node, .. }) = self.stage else {
             let stays = self.rng.chance(cluster.mix.workload.sticky * 0.9);
             return if stays { session } else { self.rng.index(1 << 16) } % nodes;
@@ -235,8 +240,7 @@ impl Callers {
         let wall_start_ms = (WALL_START_MS + cluster.nodes[node].wall_skew_ms) as u64;
         let message = request(&cluster.calls, &parts, wall_start_ms, timeout_ms as u32);
         let message = as_from_redis(cluster, message, id);
-        // Plain operations count their requests from 1.
-        let request = 1 << 40 | id as u64;
+        let request = FIRST_REQUEST + id as u64;
         let (slot, token) = (key.at.slot, key.at.token);
         let frame = Frame { slot, epoch: Epoch(1), request, token, message };
         for call in parts {
@@ -294,6 +298,11 @@ impl Callers {
         }
         session.into_iter().for_each(|session| self.think(cluster, session));
     }
+}
+
+/// Whether the request with this number is a call, and not a plain operation.
+pub(crate) fn is_call(request: u64) -> bool {
+    request >= FIRST_REQUEST
 }
 
 /// Makes a request as a Redis client would, if the protocol has routing. With faults that applies to

@@ -25,7 +25,7 @@ pub(super) fn check_write(cluster: &mut Cluster, id: OpId, reply: &PutReply) {
     // In a zone without replicas, a short write may rest on its coordinator's hint.
     let counted_max = replicas_max.max(may_be_short.into());
     // A batched command is not told its dot.
-    let lacks_dot = reply.dot.is_none() && !cluster.mix.is_batching;
+    let lacks_dot = reply.dot.is_none() && cluster.mix.batches.is_none();
     if lacks_dot || counted < needed && !may_be_short || counted > counted_max {
         let line = cluster.history.describe(id);
         cluster.violate("level", format!("{line} is ok with {reply:?}"));

@@ -27,7 +27,7 @@ use ringdove::wire::{
 };
 
 use crate::history::{Answered, Basis, History, Kind, Op, OpId, Outcome};
-use crate::mix::Workload;
+use crate::mix::{Pipelines, Workload};
 use crate::node::Node;
 use crate::random::SimRng;
 use crate::value::{self, compose};
@@ -224,17 +224,19 @@ impl Clients {
     }
 
     /// Draws a session's next operation. Returns `None` if the chosen node is down, and the session
-    /// then prefers another.
+    /// then prefers another. With `pipelines`, they choose the node.
     pub(crate) fn next(
         &mut self,
         session: usize,
         nodes: &[Node],
         history: &History,
         now: Duration,
+        pipelines: Option<Pipelines>,
     ) -> Option<Op> {
         let stays = self.rng.chance(self.workload.sticky);
         let home = &mut self.sessions[session].home;
         let node = if stays { *home % nodes.len() } else { self.rng.index(nodes.len()) };
+        let node = pipelines.map_or(node, |it| it.node(now, nodes.len()));
         if nodes[node].process.is_none() {
             *home += 1;
             return None;

@@ -37,7 +37,8 @@ impl Clients {
         if cluster.healed || self.issued_all() {
             return;
         }
-        let Some(op) = self.next(session, &cluster.nodes, &cluster.history, cluster.now) else {
+        let Cluster { nodes, history, now, mix, .. } = &*cluster;
+        let Some(op) = self.next(session, nodes, history, *now, mix.pipelines()) else {
             let wait = self.think();
             return cluster.schedule_in(wait, SimEvent::Act { session });
         };
@@ -297,7 +298,7 @@ impl Clients {
         cluster.counts.sibling_reads += u64::from(shown.len() > 1);
         cluster.counts.hint_reads += u64::from(reply.source == Source::Hints);
         // A batched command gets no context.
-        if !reply.context.is_empty() || !cluster.mix.is_batching {
+        if !reply.context.is_empty() || cluster.mix.batches.is_none() {
             let saved = SavedContext { bytes: reply.context.clone(), shown: shown.clone() };
             self.remember(session, key, saved);
         }

@@ -49,18 +49,24 @@ fn shows_several_types(calls: &Calls, call: &Call) -> bool {
     BTreeSet::from_iter(cells.map(|cell| calls.keys[call.key].types[cell])).len() > 1
 }
 
-/// Whether a failure is that of a plain read which has found one of the key's other types.
-fn finds_collection(calls: &Calls, call: &Call, failure: &FailureReason) -> bool {
-    let is_of_key =
-        |it: DataType| it != DataType::String && calls.keys[call.key].types.contains(&it);
+/// Whether a response is that of a plain read which has found one of the key's other types.
+fn finds_collection(calls: &Calls, call: &Call, response: &Response) -> bool {
+    let found = match response {
+        Response::Failure(FailureReason::WrongType { data_type, .. }) => data_type,
+        // A batched `GET` gets the error of a command.
+        Response::Results(results) => match &results.results[..] {
+            [CommandResult::Error(CommandError::WrongType(data_type))] => data_type,
+            _ => return false,
+        },
+        _ => return false,
+    };
     let is_plain_read = call.is_plain && call.deed == Deed::Read;
-    is_plain_read
-        && matches!(failure, FailureReason::WrongType { data_type, .. } if is_of_key(*data_type))
+    is_plain_read && *found != DataType::String && calls.keys[call.key].types.contains(found)
 }
 
 fn record(cluster: &Cluster, call: &mut Call, response: &Response) -> Result<Outcome, Violation> {
     match response {
-        Response::Failure(failure) if finds_collection(&cluster.calls, call, failure) => {
+        _ if finds_collection(&cluster.calls, call, response) => {
             // The key has no string. A failure does not tell whether the read has met its level.
             (call.saw, call.is_short) = (Some(BTreeSet::new()), call.options.available);
             call.is_wrong_type = true;
@@ -79,7 +85,7 @@ fn record(cluster: &Cluster, call: &mut Call, response: &Response) -> Result<Out
         Response::PutReply(reply) if call.is_plain => {
             // An overwrite always writes, but a batched one is not told its dot.
             let is_batched_write =
-                cluster.mix.is_batching && matches!(call.deed, Deed::Write { .. });
+                cluster.mix.batches.is_some() && matches!(call.deed, Deed::Write { .. });
             call.wrote = reply.dot.is_some() || is_batched_write;
             Ok(Outcome::Ok)
         }
@@ -94,6 +100,11 @@ fn record(cluster: &Cluster, call: &mut Call, response: &Response) -> Result<Out
         }
         Response::Results(results) if !call.is_plain => {
             call.wrote = results.wrote;
+            if let [result] = &results.results[..]
+                && cluster.mix.batches.is_some()
+            {
+                return record_unobserved(&cluster.calls, call, result).map(|()| Outcome::Ok);
+            }
             // The calls of a transaction have equally many commands.
             let (place, each) =
                 (call.id - call.parts.start, results.results.len() / call.parts.len());
@@ -152,6 +163,33 @@ fn read_cell(
     expect(shows_one && shown.iter().all(|id| values.contains(id)), "shows none of the values")?;
     saw.extend(values);
     Ok((Some(content.clone()), saw))
+}
+
+/// Records the result of a batched write whose key could not be read before it.
+fn record_unobserved(
+    calls: &Calls,
+    call: &mut Call,
+    result: &CommandResult,
+) -> Result<(), Violation> {
+    let is_possible = match (call.deed, result) {
+        (Deed::Read, _) => false,
+        (Deed::Expire(_), CommandResult::Count(count @ (0 | 1))) => {
+            call.wrote = *count == 1;
+            true
+        }
+        (Deed::Delete | Deed::Remove { .. }, CommandResult::Count(0 | 1)) => true,
+        (Deed::Delete | Deed::Expire(_), _) => false,
+        (_, CommandResult::Error(CommandError::WrongType(_))) => {
+            call.is_wrong_type = true;
+            calls.keys[call.key].is_mixed()
+        }
+        (Deed::Increment { cell, amount }, CommandResult::Content(Some(sum))) => {
+            summands(calls, call, cell, sum)?.contains(&call.id) == (amount > 0)
+        }
+        (Deed::Write { .. }, CommandResult::Written { added: 0 | 1, .. }) => true,
+        _ => false,
+    };
+    expect(is_possible, "gets a result that its command cannot have")
 }
 
 fn record_results(

@@ -119,6 +119,7 @@ impl Cluster {
             request.spec().keyed().into_iter().for_each(|it| self.calls.note_forward(from, it.key));
         }
         if let Payload::Batched(BatchedMessage::Commands(batch)) = &frame.message {
+            self.counts.shared_forwards += u64::from(batch.count() > 1);
             for request in requests_in(batch) {
                 request.keyed().into_iter().for_each(|it| self.calls.note_forward(from, it.key));
             }

@@ -6,6 +6,7 @@
 //! Invariant: a mix depends only on the seed, the profile and the requested number of nodes.
 
 mod all;
+mod batched;
 mod commands;
 mod faults;
 mod history;
@@ -31,6 +32,7 @@ use self::faults::draw_faults;
 use crate::random::SimRng;
 
 pub(crate) use all::ListMix;
+pub(crate) use batched::{BatchMix, Pipelines};
 pub(crate) use commands::{CommandMix, KEYS_PER_SLOT_MAX};
 pub(crate) use faults::Fault;
 pub(crate) use history::HistoryMix;
@@ -95,8 +97,8 @@ pub enum Profile {
     /// Like another profile, but commands always go to their preferred replica. Every fifth history
     /// has no faults, and its writes must have a serial order.
     Routed,
-    /// Like `routed`, but reads and small writes at the level quorum travel in batches, as those of
-    /// Redis clients do.
+    /// Like `routed`, but reads and small writes at the level quorum are Redis commands, which
+    /// travel in batches of several.
     Batched,
     /// Like `types`, `serial` or `all`, but the bucket keeps history, and a client reads its past.
     History,
@@ -194,8 +196,8 @@ pub(crate) struct Mix {
     pub(crate) protocol: u16,
     /// Which replica coordinates commands and routed writes, by the policy of all buckets.
     pub(crate) coordinator: CoordinatorChoice,
-    /// Whether the requests that qualify are sent as batched commands.
-    pub(crate) is_batching: bool,
+    /// The batches, if the requests that qualify are sent as batched commands.
+    pub(crate) batches: Option<BatchMix>,
     /// The distances and copies of the zones, if the run has sites.
     pub(crate) sites: Option<Sites>,
     /// The limits and intervals of every shard.
@@ -250,7 +252,7 @@ impl Mix {
             led: matches!(profile, Profile::Led | Profile::Sites),
             protocol: Feature::NEWEST_PROTOCOL,
             coordinator: draw_coordinator(seed, profile),
-            is_batching: false,
+            batches: None,
             sites: None,
             commands: None,
             watches: None,

@@ -64,7 +64,7 @@ impl Mix {
             (Feature::History, self.history.is_some()),
             (Feature::Transactions, self.bank.is_some()),
             (Feature::Handover, self.trouble.is_some()),
-            (Feature::Confirmations, self.is_batching),
+            (Feature::Confirmations, self.batches.is_some()),
         ];
         let used = uses.into_iter().filter(|(_, is_used)| *is_used);
         used.map(|(feature, _)| feature.protocol()).max().unwrap_or(PROTOCOL_UNSWITCHED)

@@ -1,6 +1,6 @@
-//! The mixes of the profiles `routed` and `batched`, in which commands go to the preferred replica of their key.
+//! The mixes of the profile `routed`, in which commands go to the preferred replica of their key.
 //!
-//! The profiles that they draw from have `--coordinator any` in some of their histories.
+//! The profiles that it draws from have `--coordinator any` in some of their histories.
 
 use std::time::Duration;
 
@@ -38,21 +38,6 @@ impl Mix {
             mix = Mix::draw_with_commands(seed, nodes, Variant::Ordinary);
         }
         Mix { coordinator: CoordinatorChoice::Preferred, ..mix }
-    }
-
-    /// The same for the profile `batched`. Most requests have the level that batches need.
-    pub(super) fn draw_batched(seed: u64, nodes: Option<usize>) -> Mix {
-        // Removals rarely meet a renewal that their replica has missed, so they get more histories.
-        let mut mix = match seed % 5 {
-            4 => Mix {
-                coordinator: CoordinatorChoice::Preferred,
-                ..Mix::draw(seed, nodes, Profile::Renewals)
-            },
-            _ => Mix::draw_routed(seed, nodes),
-        };
-        mix.workload.levels.extend([Level::Quorum; 3]);
-        mix.commands.iter_mut().for_each(|commands| commands.levels.extend([Level::Quorum; 3]));
-        Mix { is_batching: true, ..mix }
     }
 
     /// A healthy cluster in which many clients write the same keys at once, through all nodes.

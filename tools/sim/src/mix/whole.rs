@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ringdove::ring::CoordinatorChoice;
 
-use super::{COPIES, Mix, Profile};
+use super::{BatchMix, COPIES, Mix, Profile};
 use crate::random::SimRng;
 
 /// What goes wrong in an episode. "The node" is the one that the episode singles out.
@@ -78,11 +78,8 @@ impl Mix {
             mix.workload.ops = 8 * mix.workload.sessions;
             mix.workload.think = Duration::from_secs(3);
         }
-        Mix {
-            coordinator: CoordinatorChoice::Preferred,
-            is_batching: seed % 20 >= 10,
-            trouble: Some(trouble),
-            ..mix
-        }
+        let batches = BatchMix { gather: Duration::from_micros(500), pipelines: None };
+        let batches = (seed % 20 >= 10).then_some(batches);
+        Mix { coordinator: CoordinatorChoice::Preferred, batches, trouble: Some(trouble), ..mix }
     }
 }

@@ -1,5 +1,5 @@
-//! Sends the requests that qualify as batched commands, as the Redis front does, and sends those that
-//! are declined again as requests.
+//! Gathers the requests that qualify into batches, as a driver does with the commands of one round,
+//! and sends those that are declined again as requests.
 //!
 //! Invariant: each batched command gets one reply. Not here: running them (`crate::batched`).
 
@@ -9,79 +9,141 @@ use ringdove::ring::Epoch;
 use ringdove::shard::{BatchOrigin, Event, Origin};
 use ringdove::wire::{
     BatchedReply, CommandBatchBuilder, Frame, Outcome, PutReply, ReplyBatch, Request, Response,
-    encode,
 };
 
-use crate::batched::{access_of, decode};
+use crate::batched::Connection;
 use crate::event_queue::SimEvent;
 use crate::world::{HANDOFF, World};
 
 /// The requests that are in a batch.
 #[derive(Debug, Default)]
 pub(crate) struct Batches {
-    /// Each has one command. By ID.
-    sent: BTreeMap<u64, (Origin, Frame<Request>)>,
-    next_id: u64,
+    /// The batches that still take commands.
+    open: BTreeMap<Destination, Vec<Sender>>,
+    /// The commands of each batch that was sent, until they have their reply. Its ID is its index.
+    sent: Vec<SentBatch>,
+}
+
+/// A shard of one process of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Destination {
+    pub(crate) node: usize,
+    pub(crate) start: u64,
+    shard: usize,
+}
+
+/// A client whose command is in a batch.
+#[derive(Debug)]
+struct Sender {
+    origin: Origin,
+    connection: Connection,
+}
+
+#[derive(Debug)]
+struct SentBatch {
+    senders: Vec<Option<Sender>>,
+    /// How many of its commands were served.
+    served: usize,
 }
 
 impl World {
-    /// Gives a client's request to its shard, in a batch if it qualifies.
+    /// Gives a client's request to its shard, or adds it to the next batch if it qualifies.
     pub(super) fn submit(&mut self, node: usize, origin: Origin, frame: Frame<Request>) {
         let shard = usize::from(frame.slot.shard(self.cluster.mix.shards[node]));
-        let Some(access) = access_of(&frame.message).filter(|_| self.cluster.mix.is_batching)
-        else {
+        let it = &self.cluster.nodes[node];
+        let batched = self.cluster.mix.batches.and_then(|mix| {
+            let view = it.process.as_ref()?.shards[shard].shard.view()?;
+            Some((mix.gather, Connection::begin(&frame, view, it.now(self.cluster.now).wall_ms)?))
+        });
+        let Some((gather, connection)) = batched else {
             return self.step(node, shard, Event::Client(origin, frame));
         };
-        let mut batch = CommandBatchBuilder::default();
-        batch.push(frame.token, access, |out| encode(&frame, out).expect("it has come in a frame"));
-        let id = self.batches.next_id;
-        self.batches.next_id += 1;
         self.clients.note_batched(origin.request);
-        self.batches.sent.insert(id, (origin, frame));
-        let origin = BatchOrigin { driver: 0, batch: id };
-        self.step(node, shard, Event::Commands(origin, batch.finish()));
+        let destination = Destination { node, start: it.starts, shard };
+        let senders = self.batches.open.entry(destination).or_default();
+        senders.push(Sender { origin, connection });
+        if senders.len() == 1 {
+            self.cluster.schedule_in(gather, SimEvent::SendBatch(destination));
+        }
     }
 
-    /// Answers the client of a batched command. `coordinator` is the other node that has run it, if
-    /// any has, and its ring.
+    /// Hands an open batch to its shard.
+    pub(super) fn send_batch(&mut self, to: Destination) {
+        let senders = self.batches.open.remove(&to).expect("its first command has scheduled this");
+        let mut batch = CommandBatchBuilder::default();
+        senders.iter().for_each(|it| it.connection.add_to(&mut batch));
+        self.cluster.trace.line(self.cluster.now, || {
+            let requests = Vec::from_iter(senders.iter().map(|it| it.origin.request));
+            format!("n{} batches {requests:?}", to.node + 1)
+        });
+        let origin = BatchOrigin { driver: 0, batch: self.batches.sent.len() as u64 };
+        let senders = senders.into_iter().map(Some).collect();
+        self.batches.sent.push(SentBatch { senders, served: 0 });
+        self.step(to.node, to.shard, Event::Commands(origin, batch.finish()));
+    }
+
+    /// Answers the clients of batched commands. `coordinator` is the other node that has run them,
+    /// if any has, and its ring.
     pub(super) fn on_replies(
         &mut self,
         node: usize,
         (batch, replies): (BatchOrigin, &ReplyBatch),
         coordinator: Option<(usize, Epoch)>,
     ) {
-        for (_, reply) in replies.iter() {
-            let Some((origin, request)) = self.batches.sent.remove(&batch.batch) else {
-                return self.cluster.violate("replies", format!("{batch:?} has two replies"));
+        for (index, reply) in replies.iter() {
+            let sent = &mut self.batches.sent[batch.batch as usize];
+            let Some(Sender { origin, mut connection }) = sent.senders[usize::from(index)].take()
+            else {
+                let what = format!("command {index} of {batch:?} has two replies");
+                return self.cluster.violate("replies", what);
             };
-            let frame = match reply {
+            let counts = &mut self.cluster.counts;
+            let response = match reply {
                 BatchedReply::Done(bytes) => {
-                    self.cluster.counts.batched += 1;
-                    decode(bytes)
+                    sent.served += 1;
+                    counts.batched += 1;
+                    counts.shared_batches += u64::from(sent.served == 2);
+                    connection.end(bytes)
                 }
-                BatchedReply::Unknown { confirmed, needed } => request.map(|_| {
-                    Response::PutReply(PutReply {
-                        outcome: Outcome::Unknown,
-                        dot: None,
-                        context: Default::default(),
-                        owners: confirmed,
-                        fallbacks: 0,
-                        needed,
-                        siblings: 0,
-                    })
-                }),
+                BatchedReply::Unknown { confirmed, needed } => {
+                    Ok(Some(connection.request.clone().map(|_| unknown(confirmed, needed))))
+                }
                 BatchedReply::Declined => {
-                    self.cluster.counts.declined += 1;
+                    counts.declined += 1;
+                    Ok(None)
+                }
+            };
+            match response {
+                Ok(Some(frame)) => {
+                    let own = (node, self.cluster.nodes[node].ring.epoch);
+                    let coordinator = coordinator.unwrap_or(own);
+                    self.clients.note_answer(&self.cluster, origin.request, coordinator);
+                    self.reply(node, origin, frame);
+                }
+                Ok(None) => {
                     let start = self.cluster.nodes[node].starts;
-                    let frame = Box::new(request);
+                    let frame = Box::new(connection.request);
                     self.cluster
                         .schedule_in(HANDOFF, SimEvent::Declined { node, start, origin, frame });
-                    continue;
                 }
-            };
-            let own = (node, self.cluster.nodes[node].ring.epoch);
-            self.clients.note_answer(&self.cluster, origin.request, coordinator.unwrap_or(own));
-            self.reply(node, origin, frame);
+                Err(reply) => {
+                    let what = format!("request {} gets the Redis reply {reply}", origin.request);
+                    self.cluster.violate("replies", what);
+                }
+            }
         }
     }
+}
+
+/// The response to a write that has not met its level.
+fn unknown(confirmed: u8, needed: u8) -> Response {
+    Response::PutReply(PutReply {
+        outcome: Outcome::Unknown,
+        dot: None,
+        context: Default::default(),
+        owners: confirmed,
+        fallbacks: 0,
+        needed,
+        siblings: 0,
+    })
 }

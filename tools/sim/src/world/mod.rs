@@ -12,7 +12,7 @@
 
 mod actor_gc;
 mod bank;
-mod batched;
+pub(crate) mod batched;
 mod collections;
 mod control_plane;
 mod episode;
@@ -49,7 +49,9 @@ use crate::clients::listings::{DRIVER as LIST_DRIVER, Lister};
 use crate::clients::snapshots::{self, Historian};
 use crate::cluster::Cluster;
 use crate::counts::Counts;
-use crate::dot_origins::{before_late_deletes, before_mint, may_mint_late, may_write_second};
+use crate::dot_origins::{
+    before_late_deletes, before_mint, may_mint_late, may_write_second, overwrites_in,
+};
 use crate::event_queue::{EventQueue, SimEvent};
 use crate::faults::Faults;
 use crate::faults::disks::make_room;
@@ -206,6 +208,14 @@ impl World {
                 _ => return,
             }
         }
+        if let Some(pipelines) = self.cluster.mix.pipelines()
+            && matches!(event, SimEvent::Act { .. } | SimEvent::Call { .. })
+        {
+            let wait = pipelines.wait(self.cluster.now);
+            if !wait.is_zero() {
+                return self.cluster.schedule_in(wait, event);
+            }
+        }
         match event {
             SimEvent::Arrive { from, to, members, breaks, frame } => {
                 if self.cluster.network.arrives(from, to, breaks)
@@ -248,6 +258,7 @@ impl World {
             SimEvent::EndWait { node, origin, .. } => {
                 self.step_all(node, |_| Event::EndWait(origin))
             }
+            SimEvent::SendBatch(destination) => self.send_batch(destination),
             SimEvent::Declined { node, origin, frame, .. } => {
                 let shard = frame.slot.shard(self.cluster.mix.shards[node]);
                 self.cluster.trace.line(self.cluster.now, || {
@@ -336,7 +347,8 @@ impl World {
         self.floors.note_met(&self.cluster.ring, (node, it));
         let old_copies = self.cluster.replica_sets.old_copies(&self.cluster.history, it, shard);
         let coordinator = self.cluster.coordinator_of(&event);
-        let may_mint_late = may_mint_late(&event);
+        let overwrites = if snapshot.is_none() { overwrites_in(&event) } else { Vec::new() };
+        let may_mint_late = may_mint_late(&event) || !overwrites.is_empty();
         let may_write_second = may_write_second(&event);
         let late = if may_mint_late || may_write_second {
             before_late_deletes(&self.cluster.history, it, shard)
@@ -358,6 +370,7 @@ impl World {
         let doing = snapshot.as_ref().map(|(op, _)| *op);
         let (history, observer) = (&mut self.cluster.history, &mut self.cluster.observer);
         let it = &mut self.cluster.nodes[node];
+        observer.note_batched_mints(history, &overwrites, &effects);
         if let Some(snapshot) = snapshot {
             observer.after_mint(history, it, shard, snapshot);
         } else if may_mint_late {

@@ -1,0 +1,102 @@
+//! The Redis connection of one batched command, with the session that a server would keep for it.
+//!
+//! Each command has a connection of its own, whose name tells the checkers who has written a value.
+
+use ringdove::resp::{Batchable, Chunks, Session, Settings, SourceReply, put_batched_delete};
+use ringdove::ring::View;
+use ringdove::wire::{
+    BatchedCommand, BatchedReply, CommandBatchBuilder, Frame, KeyAccess, Level, Request, Response,
+    encode,
+};
+
+use super::commands::RedisCommand;
+use super::{replies, split};
+
+/// A connection whose command is in a batch.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    /// The request that the command stands for.
+    pub(crate) request: Frame<Request>,
+    access: KeyAccess,
+    body: Vec<u8>,
+    /// A bare delete has no session.
+    pending: Option<Pending>,
+}
+
+/// A session, and the number that it has given to the command.
+#[derive(Debug)]
+struct Pending {
+    session: Box<Session>,
+    number: u64,
+}
+
+impl Connection {
+    /// Begins a request as a batched command, if a node with this view would batch it.
+    pub(crate) fn begin(request: &Frame<Request>, view: &View, now_ms: u64) -> Option<Self> {
+        let command = RedisCommand::of(&request.message)?;
+        let mut settings = Settings::new(request.request, 0);
+        settings.read = Some(Level::Quorum);
+        settings.write.level = Some(Level::Quorum);
+        if let RedisCommand::Sent { writer, is_strict, .. } = command {
+            settings.name = writer.to_owned();
+            settings.write.strict = is_strict;
+        }
+        let mut session = Box::new(Session::new(settings));
+        session.set_view(Some(view));
+        if !session.may_batch() {
+            return None;
+        }
+        let request = request.clone();
+        let mut body = Vec::new();
+        match command {
+            RedisCommand::BareDelete(key) => {
+                put_batched_delete(key, &mut body);
+                Some(Connection { request, access: KeyAccess::Overwrite, body, pending: None })
+            }
+            RedisCommand::Sent { bytes, .. } => {
+                let command = Batchable::of(&bytes)?;
+                let number = session.begin_batched(&command, now_ms)?;
+                session.put_batched(&command, &mut body);
+                let pending = Some(Pending { session, number });
+                Some(Connection { request, access: command.access, body, pending })
+            }
+        }
+    }
+
+    /// Adds the command to a batch.
+    pub(crate) fn add_to(&self, batch: &mut CommandBatchBuilder) {
+        batch.push(self.request.token, self.access, |out| {
+            encode(&self.request, out).expect("it has come in a frame");
+            out.extend_from_slice(&self.body);
+        });
+    }
+
+    /// The response that the reply of a shard amounts to. It is `None` for a read that the checkers
+    /// cannot judge, and an error if the reply does not fit the command.
+    pub(crate) fn end(&mut self, reply: &[u8]) -> Result<Option<Frame<Response>>, String> {
+        let (observed, reply) = split::<Response>(reply);
+        let Some(Pending { mut session, number }) = self.pending.take() else {
+            return Ok(Some(observed));
+        };
+        let command = BatchedCommand {
+            token: self.request.token,
+            access: self.access,
+            fingerprint: None,
+            body: &self.body,
+            offset: 0,
+        };
+        let mut out = Chunks::default();
+        session.end_batched(
+            (number, command),
+            BatchedReply::Done(reply),
+            &mut Vec::new(),
+            &mut out,
+        );
+        let misfit = || format!("\"{}\"", out.first().escape_ascii());
+        let mut unread = out.first();
+        let reply = SourceReply::read(&mut unread).ok().filter(|_| unread.is_empty());
+        let reply = reply.ok_or_else(misfit)?;
+        let response = replies::response(&self.request, &observed.message, &reply);
+        Ok(response.map_err(|replies::Misfit| misfit())?.map(|it| observed.map(|_| it)))
+    }
+}

@@ -1,0 +1,156 @@
+//! Gives batched commands to the runner of `resp`, and observes it for the checkers.
+//!
+//! Invariant: that runner alone decides whether a command is served, what it writes, and what it
+//! replies. Only the operation ID of a `SET` is replaced, because the checkers know a write by it.
+
+use bytes::Bytes;
+use ringdove::causality::{Dot, Value};
+use ringdove::fields::Reader;
+use ringdove::key::Key;
+use ringdove::resp::Runner;
+use ringdove::ring::View;
+use ringdove::types::DataType;
+use ringdove::wire::{
+    BatchedCommand, CommandError, CommandResult, CommandRunner, Commands, ConfirmedReplica, Frame,
+    GetReply, Level, Outcome, PlainKey, PutReply, Request, Response, Results, Source, Write,
+    encode,
+};
+
+use super::commands::commands_of;
+use super::split;
+
+/// The runner of one shard.
+#[derive(Debug)]
+pub(crate) struct ObservedRunner(Runner);
+
+impl ObservedRunner {
+    /// A runner whose operation IDs begin at a point that this seed chooses.
+    pub(crate) fn new(seed: u64) -> Self {
+        // The IDs of the simulated clients are small numbers.
+        ObservedRunner(Runner::new(u128::from(seed | 1 << 63) << 64))
+    }
+}
+
+impl CommandRunner for ObservedRunner {
+    fn run(
+        &mut self,
+        command: BatchedCommand<'_>,
+        replica: &mut dyn ConfirmedReplica,
+        reply: &mut Vec<u8>,
+    ) -> bool {
+        let (frame, body) = split::<Request>(command.body);
+        let Frame { slot, request, token, message, .. } = frame;
+        let reads = read_before(&message, replica).unwrap_or_default();
+        let mut tap =
+            Tap { replica, request: &message, value: None, other_type: None, has_written: false };
+        let mut redis_reply = Vec::new();
+        if !self.0.run(BatchedCommand { body, ..command }, &mut tap, &mut redis_reply) {
+            return false;
+        }
+        let ring = &tap.replica.view().ring;
+        let copies = ring.replica_set(slot).len();
+        let needed = Level::Quorum.needed(copies) as u8;
+        let observed = match (&message, tap.other_type) {
+            (Request::Get(_), Some(data_type)) => {
+                let error = CommandResult::Error(CommandError::WrongType(data_type));
+                Response::Results(Results::new(vec![error], false))
+            }
+            (Request::Get(_), None) => Response::GetReply(GetReply {
+                values: Vec::from_iter(tap.value),
+                context: Bytes::new(),
+                answered: needed,
+                needed,
+                omitted: 0,
+                source: Source::Owners,
+            }),
+            (Request::Put(write), _) => {
+                // A batched reply does not say who has the write, and a sloppy one may rest on hints.
+                let may_use_hints = ring.members.len() > copies && !write.put.strict;
+                let fallbacks = if may_use_hints { needed } else { 0 };
+                Response::PutReply(PutReply {
+                    outcome: Outcome::Ok,
+                    dot: None,
+                    context: Bytes::new(),
+                    owners: needed - fallbacks,
+                    fallbacks,
+                    needed,
+                    siblings: 0,
+                })
+            }
+            (Request::Operation(_) | Request::Question(_) | Request::Cluster(_), _) => {
+                Response::Results(Results::new(reads, tap.has_written))
+            }
+        };
+        let observed = Frame { slot, epoch: ring.epoch, request, token, message: observed };
+        encode(&observed, reply).expect("an observation is small");
+        reply.extend_from_slice(&redis_reply);
+        true
+    }
+}
+
+/// Makes the reads with which a call begins. Nothing can change the key between them and the
+/// command. The replica may decline them and still serve the command, which then goes unobserved.
+fn read_before(
+    request: &Request,
+    replica: &mut dyn ConfirmedReplica,
+) -> Option<Vec<CommandResult>> {
+    let (_, reads) = commands_of(request)?.commands.split_last()?;
+    let reads = Commands::new(reads.to_vec(), Level::Quorum, "");
+    let mut results = Vec::new();
+    replica.run(request.keyed()?.key, &reads, false, &mut results)?;
+    Some(results)
+}
+
+/// Passes the calls of the runner on to the replica, and notes what they return.
+struct Tap<'a> {
+    replica: &'a mut dyn ConfirmedReplica,
+    request: &'a Request,
+    /// The value that a read has found.
+    value: Option<(Dot, Value)>,
+    /// The type that a command has met instead of its own.
+    other_type: Option<DataType>,
+    has_written: bool,
+}
+
+impl ConfirmedReplica for Tap<'_> {
+    fn view(&self) -> &View {
+        self.replica.view()
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.replica.now_ms()
+    }
+
+    fn get(&mut self, key: &[u8]) -> Option<PlainKey<'_>> {
+        let found = self.replica.get(key)?;
+        if let PlainKey::Value(dot, bytes) = found {
+            self.value = Value::decode(&mut Reader::new(bytes)).ok().map(|value| (dot, value));
+        }
+        Some(found)
+    }
+
+    fn run(
+        &mut self,
+        key: &Key,
+        commands: &Commands,
+        is_strict: bool,
+        results: &mut Vec<CommandResult>,
+    ) -> Option<bool> {
+        self.has_written = self.replica.run(key, commands, is_strict, results)?;
+        if let Some(CommandResult::Error(CommandError::WrongType(found))) = results.last() {
+            self.other_type = Some(*found);
+        }
+        Some(self.has_written)
+    }
+
+    fn overwrite(&mut self, mut write: Write) -> bool {
+        // A call has no ID, and neither has a bare delete.
+        if let Request::Put(asked) = self.request
+            && asked.put.operation != 0
+            && write.put.operation != 0
+        {
+            write.put.operation = asked.put.operation;
+        }
+        self.replica.overwrite(write)
+    }
+}
