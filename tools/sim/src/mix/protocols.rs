@@ -29,12 +29,17 @@ const BASES: [Profile; 16] = [
 ];
 
 impl Mix {
-    /// Draws the mix of another profile, and one of the older protocols that serve its clients.
+    /// Draws the mix of another profile whose clients an older protocol serves. The seeds take
+    /// turns among those protocols.
     pub(super) fn draw_older(seed: u64, nodes: Option<usize>) -> Mix {
-        let rng = &mut SimRng::new(seed, "protocol mix");
-        let mix = Mix::draw(seed, nodes, rng.pick(&BASES));
-        let protocols = Vec::from_iter(mix.oldest_protocol()..Feature::NEWEST_PROTOCOL);
-        mix.with_protocol(rng.pick(&protocols))
+        let protocols = Vec::from_iter(PROTOCOL_UNSWITCHED..Feature::NEWEST_PROTOCOL);
+        let protocol = protocols[(seed % protocols.len() as u64) as usize];
+        let mut bases = BASES;
+        SimRng::new(seed, "protocol mix").shuffle(&mut bases);
+        let mut mixes = bases.into_iter().map(|base| Mix::draw(seed, nodes, base));
+        // If a seed has renewals in one plain profile, it has them in all.
+        let mix = mixes.find(|mix| mix.oldest_protocol() <= protocol);
+        mix.unwrap_or_else(|| Mix::draw(seed, nodes, Profile::Mixed)).with_protocol(protocol)
     }
 
     /// This mix with another protocol, or with the oldest that serves its clients if that is newer.
