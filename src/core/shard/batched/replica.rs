@@ -173,9 +173,13 @@ impl<'a> Replica<'a> {
 
     /// Deletes a key without subkeys. Returns whether it has had a value.
     fn delete_plain(&mut self, key: &[u8], verdict: &Verdict, strict: bool) -> Option<bool> {
+        // Also a missing key must wait its turn: a write of several steps may have emptied it.
+        if !self.may_update(key) {
+            return None;
+        }
         let Plain::Value(found) = self.find_plain(key, verdict)? else { return Some(false) };
         // An expired value must not be counted, and only its bytes are sure to tell.
-        let value = self.copy_value(&found, verdict.began_ms).filter(|_| self.may_update(key))?;
+        let value = self.copy_value(&found, verdict.began_ms)?;
         let token = self.command.token;
         let delete = FastDelete { token, key, value, strict, timeout_ms: self.timeout_ms() };
         let Shard { core, puts, .. } = &mut *self.shard;
