@@ -21,6 +21,14 @@ use ringdove::wire::{Increment, Level, Options, Version};
 
 use crate::history::{Outcome, RunKey};
 
+/// The request number of the first call. Plain operations count their requests from 1.
+pub(crate) const FIRST_REQUEST: u64 = 1 << 40;
+
+/// Whether the request with this number is a call, and not a plain operation.
+pub(crate) fn is_call(request: u64) -> bool {
+    request >= FIRST_REQUEST
+}
+
 /// The most amounts of one cell. Their sum is exact in a double.
 const AMOUNTS_MAX: usize = 33;
 

@@ -16,7 +16,14 @@ use ringdove::wire::{ExchangeRole, Frame, Payload, Request, Response, SideEffect
 
 use crate::calls::CallId;
 use crate::history::OpId;
-use crate::world::batched::Destination;
+
+/// A shard of one process of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Destination {
+    pub(crate) node: usize,
+    pub(crate) start: u64,
+    pub(crate) shard: usize,
+}
 
 /// A future event. `start` identifies the process of the node that the event is meant for.
 #[derive(Debug)]

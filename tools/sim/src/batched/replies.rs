@@ -10,7 +10,7 @@ use ringdove::wire::{
 };
 
 use super::commands::commands_of;
-use crate::clients::commands::is_call;
+use crate::calls::is_call;
 
 /// A reply that its command cannot have.
 pub(super) struct Misfit;

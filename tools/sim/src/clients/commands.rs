@@ -15,7 +15,7 @@ use ringdove::wire::{
     Options, Put, Renew, Request, Version, Write,
 };
 
-use crate::calls::{Call, CallId, Calls, Deed, TypedKey, member};
+use crate::calls::{Call, CallId, Calls, Deed, FIRST_REQUEST, TypedKey, member};
 use crate::cluster::Cluster;
 use crate::event_queue::SimEvent;
 use crate::history::Outcome;
@@ -25,8 +25,6 @@ use crate::random::SimRng;
 
 /// The driver in the origin of a call, which tells its answer from that of a plain operation.
 pub(crate) const DRIVER: u16 = 1;
-/// The request number of the first call. Plain operations count their requests from 1.
-const FIRST_REQUEST: u64 = 1 << 40;
 /// The least and greatest TTL, in milliseconds.
 const TTL_MS: (u64, u64) = (50, 4_000);
 /// The same where writes must have a serial order. These TTLs end after the last call.
@@ -298,11 +296,6 @@ impl Callers {
         }
         session.into_iter().for_each(|session| self.think(cluster, session));
     }
-}
-
-/// Whether the request with this number is a call, and not a plain operation.
-pub(crate) fn is_call(request: u64) -> bool {
-    request >= FIRST_REQUEST
 }
 
 /// Makes a request as a Redis client would, if the protocol has routing. With faults that applies to

@@ -12,7 +12,7 @@ use ringdove::wire::{
 };
 
 use crate::batched::Connection;
-use crate::event_queue::SimEvent;
+use crate::event_queue::{Destination, SimEvent};
 use crate::world::{HANDOFF, World};
 
 /// The requests that are in a batch.
@@ -22,14 +22,6 @@ pub(crate) struct Batches {
     open: BTreeMap<Destination, Vec<Sender>>,
     /// The commands of each batch that was sent, until they have their reply. Its ID is its index.
     sent: Vec<SentBatch>,
-}
-
-/// A shard of one process of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Destination {
-    pub(crate) node: usize,
-    pub(crate) start: u64,
-    shard: usize,
 }
 
 /// A client whose command is in a batch.

@@ -12,7 +12,7 @@
 
 mod actor_gc;
 mod bank;
-pub(crate) mod batched;
+mod batched;
 mod collections;
 mod control_plane;
 mod episode;
