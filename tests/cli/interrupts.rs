@@ -1,6 +1,5 @@
 //! Commands that are interrupted, or whose output is closed by its reader.
 
-use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Stdio};
 use std::time::Duration;
@@ -105,7 +104,7 @@ fn an_export_that_loses_its_quorum_stops_and_leaves_out_no_key() {
     first.fed(&["put", "--lines", "-", "-w", "all"], many_lines().as_bytes()).with(0);
     let stopped = export_until(&first.addr, |_| three.peers.fill_with(|| None)).with(5);
     assert!(stopped.err.lines().count() < 500, "it has tried to read every key");
-    assert_eq!(Vec::from_iter(BTreeSet::from_iter(continued(&stopped, &first))), all_keys());
+    assert_eq!(continued(&stopped, &first), all_keys());
 }
 
 #[test]

@@ -255,7 +255,7 @@ impl Summary {
     }
 
     /// Counts the outcome of a line, and prints the values of a read. A line that was not sent is
-    /// not counted. Returns the text of a problem to report, and the error after which no further
+    /// not counted, and neither is a read after it. Returns the text of a problem to report, and the error after which no further
     /// line can succeed.
     pub(super) fn add(
         &mut self,
@@ -263,6 +263,12 @@ impl Summary {
         how: LineOutcome,
         output: &mut Output,
     ) -> (Option<String>, Option<CliError>) {
+        // Lines are read side by side, so a later one may have been answered before the command stopped.
+        // Printing it would leave a gap, and a continued export would repeat it.
+        let follows_gap = self.prints() && self.reached.1.is_some();
+        if follows_gap && !matches!(how, LineOutcome::Unreachable(_)) {
+            return (None, None);
+        }
         self.lines += 1;
         self.reached.0 = self.reached.0.max(line);
         let (outcome, message) = match how {
@@ -375,4 +381,43 @@ impl Summary {
 
 pub(super) fn add_one(counter: &mut Option<u64>) {
     *counter = Some(counter.unwrap_or(0) + 1);
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use super::*;
+    use crate::cli::paint::Paint;
+    use crate::client::GetResponse;
+    use crate::key::Key;
+
+    #[test]
+    fn no_read_is_printed_after_a_line_that_was_not_sent() {
+        let (mut printed, pipe) = std::io::pipe().expect("a pipe");
+        let mut output = Output::single(Box::new(pipe), Paint::Plain);
+        output.format = Format::Json;
+        let read = |name: &str| {
+            let key = Key::new("default", name.as_bytes()).expect("a key");
+            let got = GetResponse {
+                values: Vec::new(),
+                omitted: 0,
+                context: Default::default(),
+                answered: 1,
+                needed: 1,
+                source: crate::wire::Source::Owners,
+            };
+            LineOutcome::Read(Box::new((key, got)))
+        };
+        let mut summary = Summary::of_reads();
+        for (line, outcome) in (1..).zip([read("before"), LineOutcome::NotSent, read("behind")]) {
+            summary.add(line, outcome, &mut output);
+        }
+        output.flush();
+        drop(output);
+        let mut text = String::new();
+        printed.read_to_string(&mut text).expect("text");
+        assert!(text.contains("before") && !text.contains("behind"), "{text}");
+        assert_eq!((summary.lines, summary.first_unsent()), (1, 2));
+    }
 }
