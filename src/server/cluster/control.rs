@@ -49,6 +49,9 @@ const MAX_CONCURRENT_PLANS: usize = 1;
 const REACH_CHECK_INTERVAL: Duration = Duration::from_millis(40);
 /// The time between two updates of the notices about Redis clients.
 const CLIENT_REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+/// How many inputs may be handled before a question that waits. A node that is short of CPU time always
+/// has another input, and would otherwise never answer `status`.
+const OVERTAKING_INPUTS_MAX: u32 = 32;
 
 /// The next input of the loop.
 enum Input {
@@ -131,6 +134,20 @@ async fn take_turns<T>(
     if was_datagram { other.or(datagram).await } else { datagram.or(other).await }
 }
 
+/// Waits for a client's question or for other work. The work comes first, so that an answer includes what
+/// has arrived before it, unless the question has already waited for too many inputs.
+async fn work_or_question<T>(
+    work: impl Future<Output = T>,
+    question: impl Future<Output = T>,
+    overtaken: u32,
+) -> T {
+    if overtaken < OVERTAKING_INPUTS_MAX {
+        work.or(question).await
+    } else {
+        question.or(work).await
+    }
+}
+
 impl ControlLoop {
     /// Runs until the node stops.
     pub(in crate::server) fn run(mut self) {
@@ -139,8 +156,13 @@ impl ControlLoop {
             self.control.set_secrecy(self.datagrams.secrecy());
             self.step(Event::Tick).await;
             let mut was_datagram = false;
+            let mut overtaken = 0;
             loop {
-                let next = self.next(was_datagram).await;
+                let next = self.next(was_datagram, overtaken).await;
+                overtaken = match next {
+                    Input::Ask(_) => 0,
+                    _ => overtaken + u32::from(!self.inbox.questions.is_empty()),
+                };
                 was_datagram = matches!(next, Input::Datagram(_));
                 // Notices are passed on before the input is handled, so that an answer includes
                 // every notice that was set before its question.
@@ -280,7 +302,7 @@ impl ControlLoop {
         self.control.set_expiry_backlog(Duration::from_millis(backlog_ms));
     }
 
-    async fn next(&self, was_datagram: bool) -> Input {
+    async fn next(&self, was_datagram: bool, overtaken: u32) -> Input {
         let wait = self.control.next_deadline().saturating_sub(self.context.clock.now().elapsed);
         let time = async {
             rt::sleep(wait).await;
@@ -306,8 +328,10 @@ impl ControlLoop {
                 Err(_) => Input::Stop { orderly: false },
             }
         };
-        // The timer has priority, so that the machine keeps its deadlines however much comes in.
-        time.or(take_turns(datagram, event.or(message), was_datagram).or(ask)).await
+        // The timer is checked after every input, so it can come last. If it came first, a node whose
+        // ticks take longer than their interval would read nothing.
+        let work = take_turns(datagram, event.or(message), was_datagram);
+        work_or_question(work, ask, overtaken).or(time).await
     }
 
     async fn on_event(&mut self, event: ControlEvent) {
@@ -616,5 +640,12 @@ mod tests {
         let both = |was_datagram| take_turns(ready("datagram"), ready("other"), was_datagram);
         assert_eq!([false, true].map(both).map(rt::block_on), ["datagram", "other"]);
         assert_eq!(rt::block_on(take_turns(ready("datagram"), pending(), true)), "datagram");
+    }
+
+    #[test]
+    fn a_question_waits_for_other_work_but_not_for_ever() {
+        let both = |overtaken| work_or_question(ready("work"), ready("question"), overtaken);
+        let overtaken = [0, OVERTAKING_INPUTS_MAX - 1, OVERTAKING_INPUTS_MAX];
+        assert_eq!(overtaken.map(both).map(rt::block_on), ["work", "work", "question"]);
     }
 }
