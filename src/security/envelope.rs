@@ -33,8 +33,8 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use aws_lc_rs::rand;
 
+use super::random;
 use super::secret::{ClusterSecret, Purpose, SecretId};
 use super::secret_file::Secrets;
 
@@ -132,7 +132,7 @@ impl GossipKey {
 
     fn seal(&self, plaintext: &Plaintext<'_>) -> Vec<u8> {
         let mut nonce = [0; NONCE_LEN];
-        rand::fill(&mut nonce).expect("the system gives random bytes");
+        random::fill(&mut nonce);
         let mut sealed = Vec::with_capacity(plaintext.body.len() + 64);
         sealed.push(plaintext.kind);
         for number in [plaintext.run_id, plaintext.count, plaintext.to] {
@@ -166,7 +166,7 @@ impl Envelope {
     /// The envelope of a process that is starting. It draws a new run ID.
     pub(crate) fn new(secrets: Option<&Secrets>) -> Self {
         let mut run_id = [0; 8];
-        rand::fill(&mut run_id).expect("the system gives random bytes");
+        random::fill(&mut run_id);
         let mut envelope = Envelope {
             keys: Vec::new(),
             plain: false,

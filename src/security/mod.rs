@@ -7,8 +7,8 @@
 //!         └─ a key for tokens ── what a client may do
 //! ```
 //!
-//! Members trust each other. All cryptography is done by `aws-lc-rs` and `rustls`. This module only
-//! derives keys, defines byte layouts, and rejects replayed datagrams.
+//! Members trust each other. All cryptography is done by `aws-lc-rs`, `libcrux-ml-kem` and `rustls`.
+//! This module only derives keys, defines byte layouts, and rejects replayed datagrams.
 //!
 //! Invariant: no text that this module produces contains a secret or a token, except from the
 //! functions whose purpose is to return one.
@@ -24,6 +24,7 @@ mod pem;
 #[cfg(unix)]
 mod permissions;
 mod private_file;
+mod random;
 mod secret;
 mod secret_file;
 mod socket;

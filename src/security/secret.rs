@@ -9,12 +9,14 @@
 
 use std::fmt;
 
+use aws_lc_rs::digest;
 use aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Salt};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
-use aws_lc_rs::{digest, rand};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use thiserror::Error;
 use zeroize::{Zeroize, Zeroizing};
+
+use super::random;
 
 /// The prefix of a secret's text, which lets scanners find leaked secrets.
 pub const SECRET_PREFIX: &str = "rds1_";
@@ -78,7 +80,7 @@ impl ClusterSecret {
     /// Generates a new secret.
     pub fn random() -> Self {
         let mut bytes = Zeroizing::new([0; BYTES]);
-        rand::fill(&mut *bytes).expect("the system gives random bytes");
+        random::fill(&mut *bytes);
         ClusterSecret(bytes)
     }
 

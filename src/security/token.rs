@@ -20,11 +20,12 @@
 use std::fmt;
 use std::str::FromStr;
 
-use aws_lc_rs::{hmac, rand};
+use aws_lc_rs::hmac;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER, HEXLOWER_PERMISSIVE};
 use thiserror::Error;
 use zeroize::Zeroizing;
 
+use super::random;
 use super::secret::{ClusterSecret, Purpose, SecretId};
 use crate::key::{BUCKET_BYTES_MAX, Key, is_bucket_prefix};
 
@@ -129,7 +130,7 @@ impl Grant {
     /// A grant with a random number.
     pub fn new(role: Role, buckets: Buckets, until: Option<u32>) -> Self {
         let mut number = [0; 4];
-        rand::fill(&mut number).expect("the system gives random bytes");
+        random::fill(&mut number);
         Grant { role, buckets, number: u32::from_be_bytes(number), until }
     }
 
