@@ -136,11 +136,12 @@ pub use ringdove_core::key;
 // Internal, and public only for the simulator, the tools and programs of earlier releases.
 #[doc(hidden)]
 pub use ringdove_core::{
-    causality, control, fields, resp, ring, rules, shard, storage, types, wire,
+    causality, control, fields, resp, ring, rules, shard, storage, timeouts, types, wire,
 };
 use ringdove_core::{pack, shell};
 
 // I/O.
+mod dial;
 pub mod rt;
 pub mod security;
 #[cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "used by the command"))]

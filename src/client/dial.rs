@@ -1,6 +1,5 @@
 //! Opens a connection to an endpoint: name resolution, TCP, TLS and the handshake.
 
-use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -8,8 +7,9 @@ use bytes::BytesMut;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 
 use super::staggered::Staggered;
+use crate::dial::{DialDeadline, DialError, DialStep};
 use crate::rt;
-use crate::security::{Credentials, Stream, TlsConnectError};
+use crate::security::{Credentials, Stream};
 use crate::wire::{self, Credential, Greeting, Hello, Refusal, Welcome};
 
 /// The longest greeting that is accepted. Real ones have a few hundred bytes.
@@ -33,98 +33,70 @@ pub(super) struct DialedConnection {
     pub buffer: BytesMut,
 }
 
-/// Why a connection could not be opened.
-#[derive(Debug)]
-pub(super) struct DialError {
-    /// The reason, in English.
-    pub why: String,
-    /// Whether a node answered and rejected the client's credentials.
-    pub access_denied: bool,
-}
-
-impl From<String> for DialError {
-    fn from(why: String) -> Self {
-        DialError { why, access_denied: false }
-    }
-}
-
-/// Dials `host:port` and completes the handshake within `limit`, which all addresses of the host
-/// share.
+/// Dials `host:port` and completes the handshake within `limit`, which the lookup and all addresses of
+/// the host share.
 pub(super) async fn dial(
     endpoint: &str,
     identity: &ClientIdentity,
     limit: Duration,
 ) -> Result<DialedConnection, DialError> {
-    match rt::timeout(limit, dial_addresses(endpoint, identity, limit)).await {
-        Ok(result) => result,
-        Err(rt::TimedOut) => Err(format!("no answer within {limit:?}").into()),
-    }
-}
-
-async fn dial_addresses(
-    endpoint: &str,
-    identity: &ClientIdentity,
-    limit: Duration,
-) -> Result<DialedConnection, DialError> {
-    let addrs = rt::resolve(endpoint).await.map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidInput => "not HOST:PORT with a port up to 65535".to_owned(),
-        _ => format!("the name has no address: {error}"),
-    })?;
-    let attempts = addrs.into_iter().map(|addr| async move {
-        let (stream, hello) = connect(addr, identity, limit).await?;
-        rt::end_when_gone(stream.socket()).map_err(|error| error.to_string())?;
-        handshake(stream, &hello).await
-    });
+    let deadline = DialDeadline::after(limit);
+    let addrs = deadline.resolve(endpoint).await?;
+    let attempts = addrs.into_iter().map(|addr| dial_address(addr, identity, deadline));
     let mut attempts = Staggered::new(attempts, ADDRESS_STAGGER);
-    let mut why = DialError::from("the name has no address".to_owned());
+    let mut errors = Vec::new();
     while let Some(outcome) = attempts.next().await {
         match outcome {
             Ok(opened) => return Ok(opened),
-            Err(error) => why = error,
+            Err(error) => errors.push(error),
         }
     }
-    Err(why)
+    // The address that got furthest is most likely the one that was meant.
+    Err(errors.into_iter().max_by_key(|error| error.step).expect("a name has an address"))
 }
 
-/// Connects, and returns the hello to send. With credentials, the hello carries the token, which is
-/// safe because TLS has authenticated the node by then.
-async fn connect(
+async fn dial_address(
     addr: SocketAddr,
     identity: &ClientIdentity,
-    limit: Duration,
-) -> Result<(Stream, Hello), DialError> {
-    let hello = identity.hello.clone();
-    let Some(credentials) = &identity.credentials else {
-        let socket = rt::connect(addr, limit).await.map_err(|error| error.to_string())?;
-        return Ok((socket.into(), hello));
-    };
-    let connected = credentials.connect(addr, limit).await;
-    let (stream, token) = connected.map_err(|why| DialError {
-        why: why.to_string(),
-        access_denied: !matches!(why, TlsConnectError::Io(_)),
-    })?;
-    Ok((stream, Hello { token: Some(Credential(token.to_text().to_string())), ..hello }))
+    deadline: DialDeadline,
+) -> Result<DialedConnection, DialError> {
+    let (stream, token) = deadline.connect(addr, identity.credentials.as_ref()).await?;
+    rt::end_when_gone(stream.socket()).map_err(|error| DialError::of(DialStep::Tcp, error))?;
+    let token = token.map(|token| Credential(token.to_text().to_string()));
+    let hello = Hello { token, ..identity.hello.clone() };
+    let ended = rt::timeout(deadline.left(), handshake(stream, &hello)).await;
+    ended.unwrap_or_else(|_| Err(deadline.missed(DialStep::Hello)))
 }
 
 async fn handshake(mut stream: Stream, hello: &Hello) -> Result<DialedConnection, DialError> {
-    let mut bytes = Vec::new();
-    Greeting::Hello(hello.clone()).encode(&mut bytes).map_err(|error| error.to_string())?;
-    stream.write_all(&bytes).await.map_err(|error| error.to_string())?;
-    stream.flush().await.map_err(|error| error.to_string())?;
     let mut buffer = BytesMut::new();
-    match read_greeting(&mut stream, &mut buffer).await? {
+    let answer = async {
+        write_hello(&mut stream, hello).await?;
+        read_greeting(&mut stream, &mut buffer).await
+    };
+    match answer.await.map_err(|why| DialError::of(DialStep::Hello, why))? {
         Greeting::Welcome(welcome) => {
-            welcome.check(hello).map_err(|refused| refused.message)?;
+            welcome.check(hello).map_err(|why| DialError::new(DialStep::Hello, why.message))?;
             Ok(DialedConnection { stream, welcome, buffer })
         }
         Greeting::Refused(refused) => Err(DialError {
+            step: DialStep::Hello,
             why: format!("it refused: {}", refused.message),
             // A node rejects credentials with `Other`. The named reasons have other causes, such as
             // too many clients or no common protocol.
             access_denied: refused.why == Refusal::Other,
         }),
-        Greeting::Hello(_) => Err("it answered a hello with a hello".to_owned().into()),
+        Greeting::Hello(_) => {
+            Err(DialError::of(DialStep::Hello, "it answered a hello with a hello"))
+        }
     }
+}
+
+async fn write_hello(stream: &mut Stream, hello: &Hello) -> Result<(), String> {
+    let mut bytes = Vec::new();
+    Greeting::Hello(hello.clone()).encode(&mut bytes).map_err(|error| error.to_string())?;
+    stream.write_all(&bytes).await.map_err(|error| error.to_string())?;
+    stream.flush().await.map_err(|error| error.to_string())
 }
 
 async fn read_greeting(stream: &mut Stream, buffer: &mut BytesMut) -> Result<Greeting, String> {

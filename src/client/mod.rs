@@ -225,7 +225,7 @@ pub use crate::wire::{
 
 use crate::wire::{Consistency, Hello, NAME_BYTES_MAX, Purpose, Request, Response};
 use dial::ClientIdentity;
-use pool::Pool;
+use pool::{ConnectTimeouts, Pool};
 use retry_policy::millis;
 
 ringdove_core::released_names!(client);
@@ -238,8 +238,8 @@ pub struct ClientOptions {
     /// How long a node may take for a request, unless the request sets its own timeout. A change of
     /// the ring may take longer: the client waits up to 22 seconds for its outcome.
     pub timeout: Duration,
-    /// How long one endpoint may take to accept this client. A third of it, but at least a second,
-    /// is the interval and the timeout of heartbeats.
+    /// How long one endpoint may take to accept this client, from the lookup of its name on. A third
+    /// of it, but at least a second, is the interval and the timeout of heartbeats.
     pub connect_timeout: Duration,
 }
 
@@ -300,6 +300,18 @@ impl Client<RequestError> {
         options: ClientOptions,
         credentials: Option<Credentials>,
     ) -> Result<Self, RequestError> {
+        let limit = options.connect_timeout;
+        Client::open_within(limit, endpoints, options, credentials).await
+    }
+
+    /// Like [`Client::open`], but each endpoint may take `limit` to accept this client. The client still
+    /// fails over as soon as [`ClientOptions::connect_timeout`] has it.
+    pub(crate) async fn open_within<S: AsRef<str>>(
+        limit: Duration,
+        endpoints: &[S],
+        options: ClientOptions,
+        credentials: Option<Credentials>,
+    ) -> Result<Self, RequestError> {
         if endpoints.is_empty() {
             return Err(InvalidRequest::NoEndpoints.into());
         }
@@ -308,12 +320,12 @@ impl Client<RequestError> {
         }
         let endpoints = endpoints.iter().map(|endpoint| endpoint.as_ref().to_owned()).collect();
         let purpose = Purpose::Client { name: options.name.clone() };
-        let patience_ms = Some(millis(options.connect_timeout));
+        let patience_ms = Some(millis(limit));
         let hello = Hello { patience_ms, ..Hello::new(purpose) };
         let pool = Arc::new(Pool::new(
             endpoints,
             ClientIdentity { hello, credentials },
-            options.connect_timeout,
+            ConnectTimeouts { dial: limit, failover: options.connect_timeout },
         ));
         pool.connection().await?;
         Ok(Client {

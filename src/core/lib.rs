@@ -20,6 +20,7 @@ pub mod pack;
 mod rings;
 pub mod rules;
 pub mod shell;
+pub mod timeouts;
 
 pub mod causality;
 pub mod resp;

@@ -49,6 +49,10 @@ fn every_variable_and_every_flag_of_start_has_its_row() {
         let Some(long) = arg.get_long().filter(|long| !matches!(*long, "help" | "version")) else {
             return;
         };
+        // The manual leaves out what only the tests set.
+        if arg.get_id() == "timeout_factor" {
+            return;
+        }
         let flag = format!("`--{long}`");
         let variable = arg.get_env().map(|env| format!("`{}`", env.to_string_lossy()));
         known.extend(arg.get_env().map(|env| env.to_string_lossy().into_owned()));

@@ -3,7 +3,6 @@
 //! Invariant: an unknown or repeated parameter is an error.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::percent;
 use super::problem::Problem;
@@ -11,8 +10,6 @@ use crate::render::parse_conditions;
 use crate::render::words::{parse_moment, parse_time_span};
 use crate::wire::{Conditions, Consistency, Level, WAIT_MS_MAX};
 
-/// The timeout of a request whose client names none.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The read level that makes a read a serial operation.
 const SERIAL: &str = "serial";
 /// The parameters that are keys or parts of keys.
@@ -126,11 +123,10 @@ impl Query {
         text.parse().map_err(|_| wrong(name, &format!("{text:?} is not a number from 0")))
     }
 
-    /// Takes the request's timeout, in milliseconds.
+    /// Takes the request's timeout, in milliseconds. 0 stands for the node's default.
     pub(crate) fn timeout(&mut self) -> Result<u32, Problem> {
         let time = self.take("timeout").map(|text| parse_time_span(&text));
-        let time =
-            time.transpose().map_err(|why| wrong("timeout", &why))?.unwrap_or(DEFAULT_TIMEOUT);
+        let time = time.transpose().map_err(|why| wrong("timeout", &why))?.unwrap_or_default();
         Ok(u32::try_from(time.as_millis()).unwrap_or(u32::MAX))
     }
 
@@ -198,7 +194,7 @@ mod tests {
         assert_eq!((read.switch("strict"), read.switch("blind")), (Ok(true), Ok(false)));
         assert_eq!((read.timeout(), read.number("limit", 100)), (Ok(90_000), Ok(7)));
         assert_eq!(read.end(), Ok(()));
-        assert_eq!(query("").timeout(), Ok(5_000));
+        assert_eq!(query("").timeout(), Ok(0));
     }
 
     #[test]

@@ -1,13 +1,14 @@
 //! A client's credentials, and how the client authenticates a node before it sends them.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::Instant;
 
 use super::authority::{authority_certificate, pem_of};
 use super::secret_file::Secrets;
 use super::stream::Stream;
 use super::tls::{self, Connector, TlsConnectError};
 use super::token::{Buckets, Grant, Role, Token, TokenError};
+use crate::rt;
 
 /// The credentials with which a client uses a cluster that has a secret.
 ///
@@ -68,18 +69,18 @@ impl Credentials {
     pub(crate) async fn connect(
         &self,
         addr: SocketAddr,
-        limit: Duration,
+        deadline: Instant,
     ) -> Result<(Stream, Token), TlsConnectError> {
-        let mut why = TlsConnectError::Foreign;
+        let left = || deadline.saturating_duration_since(Instant::now());
         for token in self.tokens() {
             let connector = Connector::of_client(token.authority()).expect("a key of 32 bytes");
-            match tls::connect(&[connector], addr, limit).await {
-                Ok(stream) => return Ok((stream, token)),
-                Err(TlsConnectError::Foreign) => why = TlsConnectError::Foreign,
-                Err(other) => return Err(other),
+            let socket = rt::connect(addr, left()).await.map_err(TlsConnectError::Tcp)?;
+            match tls::handshake(&connector, socket, left()).await {
+                Err(TlsConnectError::Foreign) => {}
+                ended => return ended.map(|stream| (stream, token)),
             }
         }
-        Err(why)
+        Err(TlsConnectError::Foreign)
     }
 }
 

@@ -107,7 +107,7 @@ impl NodeSecurity {
             {
                 Ok(rt::connect(addr, limit).await?.into())
             }
-            Err(TlsConnectError::Io(error)) => Err(error),
+            Err(TlsConnectError::Tcp(error) | TlsConnectError::Handshake(error)) => Err(error),
             Err(why) => Err(io::Error::new(io::ErrorKind::PermissionDenied, why.to_string())),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 
@@ -65,7 +65,8 @@ fn members_know_each_other_by_the_secret_and_clients_know_members() {
         hello_to(member).await.expect("heard");
         assert_eq!(met.recv().await.expect("told"), Ok(true));
 
-        let (client, token) = credentials(&ours).connect(at, LIMIT).await.expect("let in");
+        let (client, token) =
+            credentials(&ours).connect(at, Instant::now() + LIMIT).await.expect("let in");
         hello_to(client).await.expect("heard");
         assert_eq!(met.recv().await.expect("told"), Ok(false), "a client is no member");
         let host = security(&[&ours], false);
@@ -74,7 +75,10 @@ fn members_know_each_other_by_the_secret_and_clients_know_members() {
         let why = security(&[&theirs], false).connect(at, LIMIT).await.expect_err("another secret");
         assert!(why.to_string().contains("another secret"), "{why}");
         assert!(met.recv().await.expect("told").is_err());
-        let why = credentials(&theirs).connect(at, LIMIT).await.expect_err("another secret");
+        let why = credentials(&theirs)
+            .connect(at, Instant::now() + LIMIT)
+            .await
+            .expect_err("another secret");
         assert!(why.to_string().contains("another secret"), "{why}");
         assert!(met.recv().await.expect("told").is_err());
     });
@@ -99,7 +103,7 @@ fn a_client_with_two_secrets_presents_the_one_that_the_node_has() {
     rt::block_on(async {
         for only in [&old, &new] {
             let (at, _met) = listen(security(&[only], false)).await;
-            let (_, token) = both.connect(at, LIMIT).await.expect("let in");
+            let (_, token) = both.connect(at, Instant::now() + LIMIT).await.expect("let in");
             assert_eq!(token.secret(), SecretId::of(only));
             assert_eq!(
                 token.claims().map(|grant| grant.until),
@@ -202,7 +206,9 @@ async fn client_hello(secret: &ClusterSecret) -> Vec<u8> {
         socket.read_exact(&mut record[5..]).await.expect("a body");
         record
     };
-    futures_lite::future::zip(record, credentials(secret).connect(at, LIMIT)).await.0
+    futures_lite::future::zip(record, credentials(secret).connect(at, Instant::now() + LIMIT))
+        .await
+        .0
 }
 
 #[test]
@@ -226,7 +232,8 @@ fn malformed_handshakes_end_and_keep_nobody_else_out() {
             socket.shutdown(std::net::Shutdown::Write).expect("open");
             assert!(met.recv().await.expect("told").is_err());
         }
-        let (client, _) = credentials(&secret).connect(at, LIMIT).await.expect("let in");
+        let (client, _) =
+            credentials(&secret).connect(at, Instant::now() + LIMIT).await.expect("let in");
         hello_to(client).await.expect("heard");
     });
 }

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use futures_rustls::{TlsAcceptor, TlsConnector};
 use rustls::client::{Resumption, WebPkiServerVerifier};
-use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{
@@ -47,7 +47,7 @@ use crate::rt::{self, TcpStream};
 const ALPN_PROTOCOLS: [&[u8]; 2] = [b"ringdove", b"http/1.1"];
 
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(aws_lc_rs::default_provider())
+    Arc::new(super::random::provider())
 }
 
 fn roots(public_keys: impl IntoIterator<Item = [u8; 32]>) -> Arc<RootCertStore> {
@@ -103,8 +103,10 @@ pub(crate) enum TlsConnectError {
     Plain,
     /// The node has none of the secrets.
     Foreign,
-    /// The connection failed for another reason.
-    Io(io::Error),
+    /// No TCP connection was made.
+    Tcp(io::Error),
+    /// The handshake failed for another reason.
+    Handshake(io::Error),
 }
 
 impl fmt::Display for TlsConnectError {
@@ -114,7 +116,7 @@ impl fmt::Display for TlsConnectError {
                 "the node has no secret, so nothing was sent; start it with one, or ask without --secret-file and --token-file",
             ),
             TlsConnectError::Foreign => f.write_str("the node has another secret, so nothing was sent"),
-            TlsConnectError::Io(error) => error.fmt(f),
+            TlsConnectError::Tcp(error) | TlsConnectError::Handshake(error) => error.fmt(f),
         }
     }
 }
@@ -126,21 +128,35 @@ pub(crate) async fn connect(
     limit: Duration,
 ) -> Result<Stream, TlsConnectError> {
     for connector in connectors {
-        let socket = rt::connect(addr, limit).await.map_err(TlsConnectError::Io)?;
-        let client = TlsConnector::from(Arc::clone(&connector.config));
-        let handshake = rt::timeout(limit, client.connect(connector.name.clone(), socket)).await;
-        match handshake.unwrap_or_else(|late| Err(late.into())) {
-            Ok(stream) => return Ok(Stream::under_tls(stream.into(), Some(connector.id))),
-            Err(error) => match refusal(&error) {
-                // The node lacks this secret, but during a rotation it may have the next one.
-                Some(rustls::Error::AlertReceived(AlertDescription::AccessDenied)) => {}
-                Some(rustls::Error::InvalidCertificate(_)) => return Err(TlsConnectError::Foreign),
-                Some(rustls::Error::InvalidMessage(_)) => return Err(TlsConnectError::Plain),
-                _ => return Err(TlsConnectError::Io(error)),
-            },
+        let socket = rt::connect(addr, limit).await.map_err(TlsConnectError::Tcp)?;
+        // A node that lacks this secret may have the next one, during a rotation.
+        match handshake(connector, socket, limit).await {
+            Err(TlsConnectError::Foreign) => {}
+            ended => return ended,
         }
     }
     Err(TlsConnectError::Foreign)
+}
+
+/// Performs the client side of a TLS handshake.
+pub(super) async fn handshake(
+    connector: &Connector,
+    socket: TcpStream,
+    limit: Duration,
+) -> Result<Stream, TlsConnectError> {
+    let client = TlsConnector::from(Arc::clone(&connector.config));
+    let handshake = rt::timeout(limit, client.connect(connector.name.clone(), socket)).await;
+    match handshake.unwrap_or_else(|late| Err(late.into())) {
+        Ok(stream) => Ok(Stream::under_tls(stream.into(), Some(connector.id))),
+        Err(error) => Err(match refusal(&error) {
+            Some(
+                rustls::Error::AlertReceived(AlertDescription::AccessDenied)
+                | rustls::Error::InvalidCertificate(_),
+            ) => TlsConnectError::Foreign,
+            Some(rustls::Error::InvalidMessage(_)) => TlsConnectError::Plain,
+            _ => TlsConnectError::Handshake(error),
+        }),
+    }
 }
 
 /// Whether a caller's handshake failed because it has another secret.

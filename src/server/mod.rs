@@ -35,7 +35,7 @@ mod state;
 #[cfg(feature = "cli")]
 pub(crate) use crate::control::SECURE;
 #[cfg(all(feature = "cli", feature = "http"))]
-pub(crate) use console_proxy::{ConsoleProxy, DemoControls, Upstream};
+pub(crate) use console_proxy::{ConsoleProxy, DemoControls, ProxyTimeouts, Upstream};
 pub use data::backup::{
     Coverage, back_up, is_backup, restore, restore_detached, verify, verify_backup,
 };

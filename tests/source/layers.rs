@@ -7,7 +7,7 @@ use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
 /// Each part, and what it may use.
-const LAYERS: [(&str, &str); 25] = [
+const LAYERS: [(&str, &str); 27] = [
     ("checksum", ""),
     ("fields", ""),
     ("key", ""),
@@ -16,6 +16,7 @@ const LAYERS: [(&str, &str); 25] = [
     ("rt", ""),
     ("shell", ""),
     ("text", ""),
+    ("timeouts", ""),
     ("causality", "fields key pack rules"),
     ("ring", "fields key pack rules causality"),
     ("types", "fields key pack rules causality ring"),
@@ -24,20 +25,21 @@ const LAYERS: [(&str, &str); 25] = [
     ("lua", "wire resp"),
     ("storage", "checksum fields key pack rules causality ring types"),
     ("expiry", "key rules causality ring wire"),
-    ("shard", "fields key pack rules causality ring types wire storage expiry"),
-    ("control", "checksum fields key pack rules causality ring types wire"),
+    ("shard", "fields key pack rules causality ring types wire storage expiry timeouts"),
+    ("control", "checksum fields key pack rules causality ring types wire timeouts"),
     ("security", "key wire rt text"),
-    ("client", "fields key pack rules causality ring types wire rt security"),
+    ("dial", "rt security"),
+    ("client", "fields key pack rules causality ring types wire rt security dial"),
     ("merge", "wire text"),
     ("render", "fields key pack rules causality ring types wire storage client merge"),
     ("http", "key causality ring types wire client render security text"),
     (
         "server",
-        "fields key pack rules causality ring types wire resp lua storage shard control render http rt security text",
+        "fields key pack rules causality ring types wire resp lua storage shard control render http rt security dial text timeouts",
     ),
     (
         "cli",
-        "fields key pack rules causality ring types wire resp storage render merge server client rt security text",
+        "fields key pack rules causality ring types wire resp storage render merge server client rt security dial text timeouts",
     ),
 ];
 

@@ -34,6 +34,8 @@ use clap::builder::styling::{AnsiColor, Style};
 use clap::builder::{FalseyValueParser, Styles};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+use crate::timeouts::TimeoutFactor;
+
 pub(crate) use backup::{BackupArgs, DataArgs, RestoreArgs, VerifyArgs};
 pub(crate) use bench::BenchArgs;
 pub(crate) use bucket::{BucketCommand, PolicyArgs, SetPolicyArgs};
@@ -125,19 +127,21 @@ pub(crate) struct Common {
         help_heading = "Everywhere"
     )]
     pub output: Format,
-    /// How long to wait for an answer. A write without an answer has an unknown outcome. A ring
-    /// change may take 22 s in any case
+    /// How long to wait for a connection, and then for an answer [default: 3s and 5s]. A write
+    /// without an answer has an unknown outcome. A ring change may take 22 s in any case
     #[arg(
         long,
         global = true,
         value_name = "TIME",
         env = "RINGDOVE_TIMEOUT",
         hide_env = true,
-        default_value = "5s",
         value_parser = positive_duration,
         help_heading = "Everywhere"
     )]
-    pub timeout: Duration,
+    pub timeout: Option<Duration>,
+    /// Multiplies the deadlines that no argument states. For tests
+    #[arg(long, global = true, hide = true, env = "RINGDOVE_TIMEOUT_FACTOR", default_value = "1")]
+    pub timeout_factor: TimeoutFactor,
     /// The name of this client; stored with each value that it writes
     #[arg(
         long,

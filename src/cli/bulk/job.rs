@@ -24,6 +24,7 @@ use super::ttls::Ttls;
 use super::{AS_SAID, LineSource, NOTHING_SENT};
 use crate::cli::args::{Common, IN_FLIGHT_DEFAULT, LinesArgs};
 use crate::cli::connection::connect;
+use crate::cli::connection::request_timeout;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::input::{self, Entry, Objection, Omissions, Preflight, Record, Records, Wanted};
@@ -114,7 +115,7 @@ impl Job<'_> {
         let reader =
             reader.map_err(|error| CliError::io("no thread for reading", &error, NOTHING_SENT))?;
         let bucket = self.bucket.map(str::to_owned);
-        let refusals = Refusals::new(self.common.timeout);
+        let refusals = Refusals::new(request_timeout(self.common));
         let (stop, named) = (Arc::clone(&stop), summary.listed);
         let (ttls, values) = (Arc::new(Ttls::default()), Arc::new(ImportCounts::default()));
         let shortfalls = Arc::new(Shortfalls::default());

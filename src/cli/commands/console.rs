@@ -3,7 +3,7 @@
 use crate::cli::args::{Common, ConsoleArgs};
 use crate::cli::commands::console_port;
 use crate::cli::connection::credentials::credentials;
-use crate::cli::connection::{connect_with, with_port};
+use crate::cli::connection::{connect_with, proxy_timeouts, with_port};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -27,6 +27,6 @@ pub(super) async fn console(
     let proxy = console_port::open(args.listen).await?;
     console_port::announce(&proxy, output);
     let endpoints = common.endpoint.iter().map(|endpoint| with_port(endpoint)).collect();
-    proxy.serve(Upstream::Cluster(endpoints, credentials)).await;
+    proxy.serve(Upstream::Cluster(endpoints, credentials), proxy_timeouts(common)).await;
     Ok(Exit::Ok)
 }

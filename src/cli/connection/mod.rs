@@ -19,13 +19,14 @@ use crate::ring::Policies;
 use crate::rt;
 use crate::security::Credentials;
 use crate::server::DEFAULT_PORT;
+#[cfg(feature = "http")]
+use crate::server::ProxyTimeouts;
+use crate::timeouts::TimeoutFactor;
 use crate::wire::{Answer, CommandError, Consistency, FailureCode, FailureReason, Question};
 
 /// The client that commands use. Its errors have typed reasons.
 pub(crate) type Client = client::Client<RequestError>;
 
-/// The longest wait for one endpoint to accept this client.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause between two attempts to reach a cluster that does not run yet.
 const CONNECT_PAUSE: Duration = Duration::from_millis(250);
 
@@ -76,16 +77,56 @@ pub(crate) async fn connect_with(
     }
     let endpoints: Vec<String> =
         common.endpoint.iter().map(|endpoint| with_port(endpoint)).collect();
-    Ok(Client::open(&endpoints, client_options(common), credentials).await?)
+    Ok(Dialler::of(common).open(&endpoints, credentials).await?)
 }
 
-/// The options of a client, from the command line.
-pub(crate) fn client_options(common: &Common) -> ClientOptions {
-    ClientOptions {
-        name: common.writer.clone(),
-        timeout: common.timeout,
-        connect_timeout: common.timeout.min(CONNECT_TIMEOUT),
+/// Opens clients with the name and the timeouts of a command line.
+#[derive(Debug, Clone)]
+pub(crate) struct Dialler {
+    options: ClientOptions,
+    /// How long one endpoint may take to accept a client.
+    limit: Duration,
+}
+
+impl Dialler {
+    pub(crate) fn of(common: &Common) -> Self {
+        let mut options = default_options(common.timeout_factor);
+        let limit = common.timeout.unwrap_or(options.connect_timeout);
+        options.name.clone_from(&common.writer);
+        options.timeout = common.timeout.unwrap_or(options.timeout);
+        // A long timeout must not delay the failover to another endpoint.
+        options.connect_timeout = options.connect_timeout.min(limit);
+        Dialler { options, limit }
     }
+
+    pub(crate) async fn open(
+        self,
+        endpoints: &[String],
+        credentials: Option<Credentials>,
+    ) -> Result<Client, RequestError> {
+        Client::open_within(self.limit, endpoints, self.options, credentials).await
+    }
+}
+
+/// The options of a client for which no command line states anything.
+pub(crate) fn default_options(factor: TimeoutFactor) -> ClientOptions {
+    let defaults = ClientOptions::default();
+    ClientOptions {
+        timeout: defaults.timeout * factor,
+        connect_timeout: defaults.connect_timeout * factor,
+        ..defaults
+    }
+}
+
+/// How long a command waits for the answer to a request.
+pub(crate) fn request_timeout(common: &Common) -> Duration {
+    Dialler::of(common).options.timeout
+}
+
+/// How long the proxy of the console waits for a node.
+#[cfg(feature = "http")]
+pub(crate) fn proxy_timeouts(common: &Common) -> ProxyTimeouts {
+    ProxyTimeouts { connect: Dialler::of(common).limit, factor: common.timeout_factor }
 }
 
 /// Completes an endpoint to `host:port`. A missing port is the default port, and a missing host is

@@ -12,13 +12,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use super::connection::{Carries, Connection};
-use super::dial::{ClientIdentity, DialError, DialedConnection, dial};
+use super::dial::{ClientIdentity, DialedConnection, dial};
 use super::error::{DialFailure, RequestError};
 use super::failover::{FailoverOrder, PREFERRED_ENDPOINT};
 use super::heartbeat::Heartbeat;
 use super::permits::Permits;
 use super::spares::Spares;
 use super::staggered::Staggered;
+use crate::dial::DialError;
 use crate::rt;
 use crate::wire::Welcome;
 
@@ -35,12 +36,21 @@ const SPARE_LIFETIME: Duration = Duration::from_secs(10);
 /// The least time between two changes of the node that no request waits for.
 const MOVE_ON_INTERVAL: Duration = Duration::from_secs(5);
 
+/// How long a client waits for a node to accept it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ConnectTimeouts {
+    /// The limit on all steps of dialling one endpoint.
+    pub(super) dial: Duration,
+    /// The time from which the heartbeats and the delay before the next endpoint are derived.
+    pub(super) failover: Duration,
+}
+
 /// The endpoints, and the connection in use.
 #[derive(Debug)]
 pub(super) struct Pool {
     endpoints: Vec<String>,
     identity: Arc<ClientIdentity>,
-    connect_timeout: Duration,
+    timeouts: ConnectTimeouts,
     current: Mutex<Current>,
     dialling: Permits,
     /// Apart from `dialling`, because a search for a spare must not hold up a failover.
@@ -111,22 +121,22 @@ impl Pool {
     pub(super) fn new(
         endpoints: Vec<String>,
         identity: ClientIdentity,
-        connect_timeout: Duration,
+        timeouts: ConnectTimeouts,
     ) -> Self {
-        Pool::carrying(Carries::Requests, endpoints, Arc::new(identity), connect_timeout)
+        Pool::carrying(Carries::Requests, endpoints, Arc::new(identity), timeouts)
     }
 
     /// A pool for waits, with the endpoints and the identity of this one.
     pub(super) fn for_waits(&self) -> Self {
         let (endpoints, identity) = (self.endpoints.clone(), Arc::clone(&self.identity));
-        Pool::carrying(Carries::Waits, endpoints, identity, self.connect_timeout)
+        Pool::carrying(Carries::Waits, endpoints, identity, self.timeouts)
     }
 
     fn carrying(
         carries: Carries,
         endpoints: Vec<String>,
         identity: Arc<ClientIdentity>,
-        connect_timeout: Duration,
+        timeouts: ConnectTimeouts,
     ) -> Self {
         let failover = FailoverOrder::new(endpoints.len());
         let spares = Spares::new(endpoints.len());
@@ -136,7 +146,7 @@ impl Pool {
         Pool {
             endpoints,
             identity,
-            connect_timeout,
+            timeouts,
             current,
             dialling,
             dialling_spare,
@@ -149,7 +159,7 @@ impl Pool {
     fn start(&self, at: usize, opened: DialedConnection) -> Arc<Connection> {
         // Heartbeats are of no use without another node to go to.
         let heartbeat =
-            (self.len() > 1).then(|| Heartbeat::new(self.connect_timeout, Instant::now()));
+            (self.len() > 1).then(|| Heartbeat::new(self.timeouts.failover, Instant::now()));
         Arc::new(Connection::start(at, opened, heartbeat, self.carries))
     }
 
@@ -211,7 +221,7 @@ impl Pool {
     fn fail_back(self: &Arc<Self>) {
         let (endpoint, identity) =
             (self.endpoints[PREFERRED_ENDPOINT].clone(), Arc::clone(&self.identity));
-        let (limit, pool) = (self.connect_timeout, Arc::downgrade(self));
+        let (limit, pool) = (self.timeouts.dial, Arc::downgrade(self));
         let returning = async move {
             let Ok(opened) = dial(&endpoint, &identity, limit).await else { return };
             // The client may have been dropped by now.
@@ -240,9 +250,9 @@ impl Pool {
     ) -> Result<(usize, DialedConnection), RequestError> {
         let attempts = order.into_iter().map(|at| async move {
             self.current().failover.on_dial(at);
-            (at, dial(&self.endpoints[at], &self.identity, self.connect_timeout).await)
+            (at, dial(&self.endpoints[at], &self.identity, self.timeouts.dial).await)
         });
-        let mut attempts = Staggered::new(attempts, self.connect_timeout / STAGGER_DIVISOR);
+        let mut attempts = Staggered::new(attempts, self.timeouts.failover / STAGGER_DIVISOR);
         let mut tried = Vec::new();
         let mut idle = None;
         while let Some((at, outcome)) = attempts.next().await {
@@ -256,7 +266,7 @@ impl Pool {
         }
         idle.ok_or_else(|| {
             tried.sort_unstable_by_key(|(at, _)| *at);
-            let tried = tried.into_iter().map(|(at, DialError { why, access_denied })| {
+            let tried = tried.into_iter().map(|(at, DialError { why, access_denied, .. })| {
                 DialFailure { endpoint: self.endpoints[at].clone(), why, access_denied }
             });
             RequestError::Unreachable { tried: tried.collect() }
@@ -297,12 +307,12 @@ impl Pool {
         };
         let attempts = order.into_iter().map(|at| async move {
             let mut attempt = SpareDial { pool: self, at, began: Some(Instant::now()) };
-            let opened = dial(&self.endpoints[at], &self.identity, self.connect_timeout).await;
+            let opened = dial(&self.endpoints[at], &self.identity, self.timeouts.dial).await;
             let opened = opened.ok().filter(|opened| fits(&opened.welcome))?;
             attempt.succeed();
             Some(self.start(at, opened))
         });
-        let mut attempts = Staggered::new(attempts, self.connect_timeout / STAGGER_DIVISOR);
+        let mut attempts = Staggered::new(attempts, self.timeouts.failover / STAGGER_DIVISOR);
         loop {
             if let Some(connection) = attempts.next().await? {
                 self.keep_spare(&connection);

@@ -168,10 +168,11 @@ impl Pool {
 
     fn dial_replica(self: &Arc<Self>, at: usize, addr: String, cluster: ClusterId) {
         let (replicas, identity) = (Arc::downgrade(&self.replicas), Arc::clone(&self.identity));
-        let (limit, no_endpoint) = (self.connect_timeout, self.len());
+        let timeouts = self.timeouts;
+        let no_endpoint = self.len();
         let dialling = async move {
             // From this client's network, a member's address may lead to another cluster.
-            let opened = dial(&addr, &identity, limit).await.ok();
+            let opened = dial(&addr, &identity, timeouts.dial).await.ok();
             let opened =
                 opened.filter(|it| it.welcome.serving && it.welcome.cluster == Some(cluster));
             let Some(replicas) = replicas.upgrade() else { return };
@@ -180,7 +181,7 @@ impl Pool {
             let now = Instant::now();
             *link = match opened {
                 Some(opened) => {
-                    let heartbeat = Some(Heartbeat::new(limit, now));
+                    let heartbeat = Some(Heartbeat::new(timeouts.failover, now));
                     let connection =
                         Connection::start(no_endpoint, opened, heartbeat, Carries::Requests);
                     Link { connection: Some(Arc::new(connection)), ..Link::default() }

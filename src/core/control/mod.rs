@@ -72,6 +72,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::ring::{MemberNumber, NodeId, Ring, View};
+use crate::timeouts::TimeoutFactor;
 use crate::wire::RecoveryState;
 use crate::wire::gossip::Claim;
 
@@ -320,6 +321,12 @@ impl Control {
     /// before the first event.
     pub fn set_hold_protocol(&mut self, hold: bool) {
         self.core.me.holds_protocol = hold;
+    }
+
+    /// Multiplies the deadlines at which a member is given up, and a client's change. Must be called
+    /// before the first event.
+    pub fn set_timeout_factor(&mut self, factor: TimeoutFactor) {
+        self.core.me.timeout_factor = factor;
     }
 
     /// Sets how many request frames this node's shards have handled since the start. Rebalancing

@@ -194,7 +194,8 @@ impl Control {
                 self.requests.force(&mut self.core, waits, &left)
             }
             (Phase::Founding(_), Ask::Force { left }) if self.core.is_successor() => {
-                let until = self.core.me.now + succession::FORCE_TIMEOUT;
+                let until =
+                    self.core.me.now + succession::FORCE_TIMEOUT * self.core.me.timeout_factor;
                 let forced = self.succession.force(&mut self.core, &self.leadership, &left);
                 forced.map(|epoch| self.requests.wait_for(waits, epoch, until))
             }

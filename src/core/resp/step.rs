@@ -178,9 +178,6 @@ pub struct Settings {
     pub held: usize,
 }
 
-/// How long the node may take for one request of a command.
-const TIMEOUT_MS: u32 = 5_000;
-
 impl Settings {
     /// Whether the next `EXEC` depends on the version of this key.
     #[inline]
@@ -330,16 +327,15 @@ impl Settings {
     /// A read with this level and these options.
     pub fn get_at(&self, key: Key, chosen: Consistency) -> Request {
         let (floor, level) = (Bytes::new(), chosen.sent_level());
-        let get = Get { key, floor, level, timeout_ms: TIMEOUT_MS, forwarded: false };
+        let get = Get { key, floor, level, timeout_ms: 0, forwarded: false };
         Request::Get(Read::from(get).with_options(chosen.options()))
     }
 
     /// An operation with the connection's write level.
     pub fn operation(&self, key: Key, action: Action) -> Operation {
-        let operation = Operation::new(key, action)
+        Operation::new(key, action)
             .with_level(self.write.sent_level(), self.write.strict)
-            .with_options(self.write.options_with_read(self.read));
-        operation.with_timeout_ms(TIMEOUT_MS)
+            .with_options(self.write.options_with_read(self.read))
     }
 
     /// The name that is stored with what the connection writes.
@@ -378,7 +374,7 @@ impl Settings {
             operation: self.next_operation(),
             again: false,
             writer: self.writer(),
-            timeout_ms: TIMEOUT_MS,
+            timeout_ms: 0,
             forwarded: false,
         };
         Write::from(put).with_options(chosen.options())

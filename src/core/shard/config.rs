@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use crate::timeouts::TimeoutFactor;
+
 /// The settings of a shard. For a node with one shard, `ShardConfig { actor_nonce, seed,
 /// ..Default::default() }` is enough.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +31,8 @@ pub struct ShardConfig {
     pub hedge_divisor: u32,
     /// Questions about the cluster wait this long for members.
     pub question_timeout: Duration,
+    /// Multiplies the deadlines that have no field here. See [`ShardConfig::with_timeout_factor`].
+    pub timeout_factor: TimeoutFactor,
 
     /// The limit on requests in flight, of all kinds. Further ones are refused as overloaded.
     pub requests_max: usize,
@@ -142,6 +146,7 @@ impl Default for ShardConfig {
             timeout_max: Duration::from_secs(60),
             hedge_divisor: 3,
             question_timeout: Duration::from_secs(2),
+            timeout_factor: TimeoutFactor::ONE,
             requests_max: 65_536,
             request_bytes_max: 256 << 20,
             unsynced_max: 65_536,
@@ -185,6 +190,19 @@ impl Default for ShardConfig {
 }
 
 impl ShardConfig {
+    /// The default settings, with all deadlines of requests multiplied. Those of hints and of
+    /// anti-entropy stay, because they only begin the next attempt.
+    pub fn with_timeout_factor(factor: TimeoutFactor) -> Self {
+        let defaults = ShardConfig::default();
+        ShardConfig {
+            timeout_default: defaults.timeout_default * factor,
+            timeout_max: defaults.timeout_max * factor,
+            question_timeout: defaults.question_timeout * factor,
+            timeout_factor: factor,
+            ..defaults
+        }
+    }
+
     /// Returns how long a request may wait. A `timeout_ms` of 0 selects the default.
     #[inline]
     pub(super) fn timeout(&self, timeout_ms: u32) -> Duration {

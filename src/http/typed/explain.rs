@@ -15,11 +15,11 @@ use crate::wire::{
 pub(crate) const TIMEOUT_MS: u32 = 2_000;
 
 /// Asks one replica for the key's type. A higher level would repair the copies that are explained.
-pub(crate) fn type_operation(key: &Key) -> Operation {
+pub(crate) fn type_operation(key: &Key, timeout_ms: u32) -> Operation {
     let commands = Commands::new(vec![Command::Describe], Level::One, "");
     Operation::new(key.clone(), Action::Commands(commands))
         .with_level(Level::One, false)
-        .with_timeout_ms(TIMEOUT_MS)
+        .with_timeout_ms(timeout_ms)
 }
 
 /// What the reply to [`type_operation`] adds to an explanation.

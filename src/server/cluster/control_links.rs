@@ -162,13 +162,13 @@ async fn connect(context: &NodeContext, to: NodeId, at: SocketAddr) -> io::Resul
         return Err(io::Error::new(io::ErrorKind::TimedOut, "no answer"));
     }
     let hello = context.hello(Purpose::Control { from: context.caller(to) });
-    let connect = |addr| context.secrets.connect(addr, CONNECT_TIMEOUT);
+    let connect = |addr| context.secrets.connect(addr, CONNECT_TIMEOUT * context.timeout_factor);
     let mut stream = context.second_addresses.connect(at, connect).await?;
     let handshake = async {
         greet::write(&mut stream, &Greeting::Hello(hello.clone())).await?;
         greet::read(&mut stream).await
     };
-    match rt::timeout(HANDSHAKE_TIMEOUT, handshake).await?? {
+    match rt::timeout(HANDSHAKE_TIMEOUT * context.timeout_factor, handshake).await?? {
         Greeting::Welcome(welcome) => {
             welcome.check(&hello).map_err(io::Error::other)?;
             Ok((stream, welcome.protocol))

@@ -263,7 +263,8 @@ impl LaneDialler {
         if !context.links.open(context.advertise, route.addr) || !context.is_link_open(route.id) {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "no answer"));
         }
-        let connect = |addr| context.secrets.connect(addr, CONNECT_TIMEOUT);
+        let connect =
+            |addr| context.secrets.connect(addr, CONNECT_TIMEOUT * context.timeout_factor);
         context.second_addresses.connect(route.addr, connect).await
     }
 
@@ -278,7 +279,7 @@ impl LaneDialler {
             greet::write(&mut stream, &Greeting::Hello(hello.clone())).await?;
             greet::read(&mut stream).await
         };
-        match rt::timeout(HANDSHAKE_TIMEOUT, handshake).await?? {
+        match rt::timeout(HANDSHAKE_TIMEOUT * self.context.timeout_factor, handshake).await?? {
             Greeting::Welcome(welcome) => {
                 welcome.check(&hello).map_err(io::Error::other)?;
                 Ok((stream, welcome))

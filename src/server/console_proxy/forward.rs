@@ -20,16 +20,19 @@ use hyper::header::{
 use hyper::http::request::Parts;
 use hyper::{Request, Response, StatusCode};
 
+use crate::dial::DialDeadline;
 use crate::http::FullResponse;
 use crate::http::feed::wants_events;
 use crate::http::problem::Problem;
 use crate::http::query::Query;
-use crate::rt;
 use crate::security::Credentials;
 use crate::server::network::http_client::{HttpClient, ResponseLimits, SendError, StreamedBody};
+use crate::timeouts::TimeoutFactor;
 
-/// A ring change may take 22 s. In JSON, the values of a key can take six times their size.
-const LIMITS: ResponseLimits = ResponseLimits { time: Duration::from_secs(30), bytes: 256 << 20 };
+/// A ring change may take 22 s.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// In JSON, the values of a key can take six times their size.
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// A node sends a comment every 15 s, so a stream that is silent for this long is broken.
 const STREAM_SILENCE: Duration = Duration::from_secs(60);
 
@@ -41,9 +44,19 @@ pub(super) fn whole(response: FullResponse) -> Forwarded {
     response.map(|body| Full::new(body).boxed_unsync())
 }
 
+/// How long the proxy waits for a node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ProxyTimeouts {
+    /// The limit on all steps of connecting.
+    pub(crate) connect: Duration,
+    /// Multiplies the wait for a response.
+    pub(crate) factor: TimeoutFactor,
+}
+
 /// The connections to the nodes, and the choice among them.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Forwarder {
+    timeouts: ProxyTimeouts,
     client: HttpClient,
     /// The endpoint to try first. It changes only after a failure, so that the page keeps showing
     /// the view of one node.
@@ -51,6 +64,10 @@ pub(super) struct Forwarder {
 }
 
 impl Forwarder {
+    pub(super) fn new(timeouts: ProxyTimeouts) -> Self {
+        Forwarder { timeouts, client: HttpClient::default(), preferred: AtomicUsize::new(0) }
+    }
+
     /// Returns the response of a node.
     pub(super) async fn send(
         &self,
@@ -97,8 +114,8 @@ impl Forwarder {
         head: &Parts,
         body: &Bytes,
     ) -> Result<Forwarded, SendError> {
-        let addrs =
-            rt::resolve(endpoint).await.map_err(|why| SendError::NotSent(why.to_string()))?;
+        let addrs = DialDeadline::after(self.timeouts.connect).resolve(endpoint).await;
+        let addrs = addrs.map_err(|error| SendError::NotSent(error.why))?;
         let mut result = Err(SendError::NotSent("the name has no address".to_owned()));
         for addr in addrs {
             result = self.exchange(addr, credentials, request(head, body)).await;
@@ -117,12 +134,17 @@ impl Forwarder {
     ) -> Result<Forwarded, SendError> {
         // The node refuses a query that cannot be read.
         let wait_ms = Query::of(request.uri().query()).and_then(|mut query| query.wait());
-        let time = LIMITS.time + Duration::from_millis(wait_ms.ok().flatten().unwrap_or(0).into());
+        let wait = Duration::from_millis(wait_ms.ok().flatten().unwrap_or(0).into());
+        let limits = ResponseLimits {
+            // The addresses are tried one after the other, so each has a deadline of its own.
+            connect: DialDeadline::after(self.timeouts.connect),
+            time: RESPONSE_TIMEOUT * self.timeouts.factor + wait,
+            bytes: RESPONSE_BYTES_MAX,
+        };
         if !wants_events(request.headers()) {
-            let limits = ResponseLimits { time, ..LIMITS };
             return self.client.send(addr, credentials, request, limits).await.map(whole);
         }
-        let response = HttpClient::open_stream(addr, credentials, request, time).await?;
+        let response = HttpClient::open_stream(addr, credentials, request, limits).await?;
         // The next bytes are read only when the browser has room for them.
         let frames = |body| {
             stream::unfold(body, |mut body: StreamedBody| async move {

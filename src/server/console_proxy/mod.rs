@@ -25,6 +25,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode};
 use smol_hyper::rt::{FuturesIo, SmolTimer};
 
+pub(crate) use self::forward::ProxyTimeouts;
 use self::forward::{Forwarded, Forwarder, whole};
 use crate::http::console::{self, Resource};
 use crate::http::problem::{Problem, wrong_method};
@@ -86,8 +87,8 @@ impl ConsoleProxy {
     }
 
     /// Serves browsers until the process ends.
-    pub(crate) async fn serve(self, upstream: Upstream) {
-        let shared = Arc::new(Shared { upstream, forwarder: Forwarder::default() });
+    pub(crate) async fn serve(self, upstream: Upstream, timeouts: ProxyTimeouts) {
+        let shared = Arc::new(Shared { upstream, forwarder: Forwarder::new(timeouts) });
         let connections = Arc::new(AtomicUsize::new(0));
         loop {
             match self.listener.accept().await {

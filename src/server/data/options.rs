@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::timeouts::TimeoutFactor;
+
 /// Further settings of a node, for [`Node::start_with`](crate::server::Node::start_with). Later
 /// releases add fields.
 ///
@@ -36,8 +38,10 @@ pub struct NodeOptions {
     /// How long a start with a damaged log waits for the other replicas to answer before it fails.
     /// If they answer, the node salvages the log automatically. `None` means 3 s.
     pub replica_wait: Option<Duration>,
-    /// The timeout of a request that names none, instead of 5 s. For tests of the largest requests, which
-    /// take seconds in an unoptimised build.
+    /// The timeout of a request that names none, instead of 5 s.
     #[doc(hidden)]
     pub default_timeout: Option<Duration>,
+    /// Multiplies the deadlines at which the node gives up. For tests.
+    #[doc(hidden)]
+    pub timeout_factor: TimeoutFactor,
 }

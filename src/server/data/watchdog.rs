@@ -17,6 +17,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 
 use crate::control::{Activity, Watchdog};
 use crate::storage::lacks_room;
+use crate::timeouts::TimeoutFactor;
 use crate::wire::gossip::StallCause;
 
 /// What the threads of a node are doing.
@@ -110,6 +111,8 @@ pub(in crate::server) struct Watched<'a> {
     /// The last durable batch of each shard's log.
     pub(in crate::server) positions: &'a [Arc<AtomicU64>],
     pub(in crate::server) writes_wait_for_fsync: bool,
+    /// Multiplies the time between two ticks, in which the watchdog counts all ages.
+    pub(in crate::server) timeout_factor: TimeoutFactor,
 }
 
 /// Dropping this ends the watchdog's threads. Nothing waits for them, because a probe may hang.
@@ -127,7 +130,7 @@ pub(in crate::server) fn start(
     let (running, stopped) = bounded(0);
     let mut watchdog = Watchdog::new(watched.writes_wait_for_fsync);
     let progress = Arc::clone(watched.progress);
-    repeat("watchdog", Watchdog::TICK, stopped.clone(), move || {
+    repeat("watchdog", Watchdog::TICK * watched.timeout_factor, stopped.clone(), move || {
         let stall = watchdog.tick(&progress.activity());
         progress.is_disk_hung.store(stall == Some(StallCause::HungDisk), Ordering::Relaxed);
         report(stall, watchdog.was_disk_slow());

@@ -52,7 +52,7 @@ impl Driver {
         let asked = Vec::from_iter(silent.iter().copied().filter(|it| view.is_up(*it)));
         let gather = ActivityGather {
             reply_to,
-            deadline: self.now.elapsed + MEMBER_TIMEOUT,
+            deadline: self.now.elapsed + MEMBER_TIMEOUT * self.context.timeout_factor,
             silent,
             pending: asked.len(),
             sum: self.own_activity(&query),

@@ -20,7 +20,8 @@ const GATHER_TIMEOUT: Duration = Duration::from_secs(10);
 impl Driver {
     /// Asks all shards of this node, and afterwards the control machine if the answer needs it.
     pub(in crate::server) fn gather(&mut self, reply_to: Origin, request: Request, parts: Parts) {
-        let (due, missing) = (self.now.elapsed + GATHER_TIMEOUT, usize::from(self.shards));
+        let due = self.now.elapsed + GATHER_TIMEOUT * self.context.timeout_factor;
+        let missing = usize::from(self.shards);
         let id = self.gathers.begin(reply_to, due, missing, parts);
         let origin =
             Origin { driver: self.context.number, connection: GATHER_CONNECTION, request: id };

@@ -81,7 +81,7 @@ impl Driver {
         let Some(at) = self.add_if_authorised(connection) else { return };
         self.activity().redis_clients().insert(self.sockets.connections.id(at), record);
         if must {
-            self.sockets.expect_login(at, self.now.elapsed);
+            self.sockets.expect_login(at, self.now.elapsed, self.context.timeout_factor);
         }
     }
 

@@ -20,6 +20,7 @@ use super::shared_messages::SharedMessages;
 use super::slab::Slab;
 use crate::server::metrics::counters::Counters;
 use crate::server::network::listen::canonical;
+use crate::timeouts::TimeoutFactor;
 
 /// How long the other end of a closing connection has to read the reason.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -133,8 +134,13 @@ impl Sockets {
     }
 
     /// Closes a connection after [`LOGIN_TIMEOUT`], unless the client has logged in by then.
-    pub(in crate::server) fn expect_login(&mut self, at: usize, now: Duration) {
-        self.unauthenticated.push_back((now + LOGIN_TIMEOUT, self.connections.id(at)));
+    pub(in crate::server) fn expect_login(
+        &mut self,
+        at: usize,
+        now: Duration,
+        factor: TimeoutFactor,
+    ) {
+        self.unauthenticated.push_back((now + LOGIN_TIMEOUT * factor, self.connections.id(at)));
     }
 
     /// The bytes that count toward the limit.

@@ -38,6 +38,11 @@ pub(super) struct RequestContext {
 }
 
 impl RequestContext {
+    /// Holds back a request with this `timeout_ms` while the node has only just started.
+    pub(super) async fn pass_startup_gate(&self, timeout_ms: u32) {
+        self.context.startup_gate.wait(Some(self.timeouts.of_request(timeout_ms))).await;
+    }
+
     /// Records an answered request in the metrics, and in the slow log if it was slow.
     pub(super) fn record(
         &self,
@@ -230,8 +235,10 @@ mod tests {
             (Request::Question(change), 504, true),
             (Request::Question(Question::Status), 503, false),
         ] {
-            let passed =
-                Deadline { at: Instant::now(), ..Deadline::of(&message, &Timeouts::default()) };
+            let passed = Deadline {
+                at: Instant::now(),
+                ..Deadline::of(&message, &Timeouts::new(Default::default()))
+            };
             let problem = rt::block_on(passed.wait(pending::<()>())).unwrap_err();
             assert_eq!((problem.status.as_u16(), problem.partly_written), (status, may_happen));
             assert_eq!(rt::block_on(passed.wait(ready(7))), Ok(7), "a reply that has come counts");

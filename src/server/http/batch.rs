@@ -57,7 +57,7 @@ pub(super) async fn answer(
     let parameters = BatchParameters::of(bucket, Query::of(head.uri.query())?, &head.headers)?;
     let ttl = BatchTtl::of(&head.headers)?;
     check_type(&head.headers, &CONTENT_TYPES)?;
-    context.startup_gate.wait(Some(parameters.timeout_ms())).await;
+    context.pass_startup_gate(parameters.timeout_ms()).await;
     let mut batch = Batch {
         reservation: context.http.body_budget.try_reserve(0)?,
         context: context.clone(),

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::health::shard_gauges;
 use super::metrics::{SHARD_TIMEOUT, measure_disk, timings_by_front};
+use crate::dial::DialDeadline;
 use crate::ring::Member;
 use crate::rt;
 use crate::security::Credentials;
@@ -24,7 +25,7 @@ use crate::wire::MetricLabel;
 
 /// How long another member has to accept a connection and to answer.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
-const MEMBER_LIMITS: ResponseLimits = ResponseLimits { time: MEMBER_TIMEOUT, bytes: 64 << 10 };
+const FIGURES_BYTES_MAX: usize = 64 << 10;
 
 /// The figures of one node. Counters start at 0 when the node starts.
 #[derive(Debug, Serialize, Deserialize)]
@@ -93,7 +94,9 @@ pub(super) async fn of_members(context: &Arc<NodeContext>) -> Vec<MemberFigures>
             let figures = match (is_me, is_up) {
                 (true, _) => Some(own(&context).await),
                 (_, true) => {
-                    rt::timeout(MEMBER_TIMEOUT, fetch(&context, &member)).await.unwrap_or_default()
+                    rt::timeout(MEMBER_TIMEOUT * context.timeout_factor, fetch(&context, &member))
+                        .await
+                        .unwrap_or_default()
                 }
                 _ => None,
             };
@@ -115,7 +118,10 @@ async fn fetch(context: &NodeContext, member: &Member) -> Option<Figures> {
     }
     let credentials = context.secrets.current().map(|it| Credentials::from(it.secrets().clone()));
     let request = Request::get("/v1/node").body(Bytes::new()).expect("a valid path");
-    let sent = context.http.client.send(member.addr, credentials.as_ref(), request, MEMBER_LIMITS);
+    let time = MEMBER_TIMEOUT * context.timeout_factor;
+    let limits =
+        ResponseLimits { connect: DialDeadline::after(time), time, bytes: FIGURES_BYTES_MAX };
+    let sent = context.http.client.send(member.addr, credentials.as_ref(), request, limits);
     let response = sent
         .await
         .inspect_err(|why| log::debug!("{} does not send its figures: {why}", member.name))

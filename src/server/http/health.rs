@@ -87,7 +87,7 @@ fn unhealthy(message: String) -> Problem {
 }
 
 /// The gauges of all shards. An entry is `None` if that shard's driver does not answer within
-/// `timeout`.
+/// `timeout`, times the node's factor.
 pub(super) async fn shard_gauges(
     context: &NodeContext,
     timeout: Duration,
@@ -101,7 +101,7 @@ pub(super) async fn shard_gauges(
     let mut gauges = Vec::with_capacity(asked.len());
     // One deadline for all, so that a hanging disk under many shards does not outlast a probe's
     // timeout.
-    let deadline = Instant::now() + timeout;
+    let deadline = Instant::now() + timeout * context.timeout_factor;
     for answer in asked {
         let left = deadline.saturating_duration_since(Instant::now());
         gauges.push(rt::timeout(left, answer.recv()).await.ok().and_then(Result::ok));
@@ -110,17 +110,15 @@ pub(super) async fn shard_gauges(
 }
 
 async fn live(context: &NodeContext) -> Vec<Check> {
+    let limit = PROBE_TIMEOUT * context.timeout_factor;
     let silent =
         shard_gauges(context, PROBE_TIMEOUT).await.iter().filter(|shard| shard.is_none()).count();
     let shards = match silent {
         0 => Ok(()),
-        some => {
-            Err(format!("{some} of {} did not answer within {PROBE_TIMEOUT:?}", context.shards))
-        }
+        some => Err(format!("{some} of {} did not answer within {limit:?}", context.shards)),
     };
-    let control =
-        rt::timeout(PROBE_TIMEOUT, LocalClient::ask_control(context, Question::Members)).await;
-    let control = control.map(drop).map_err(|_| format!("no answer within {PROBE_TIMEOUT:?}"));
+    let control = rt::timeout(limit, LocalClient::ask_control(context, Question::Members)).await;
+    let control = control.map(drop).map_err(|_| format!("no answer within {limit:?}"));
     vec![("shards", shards), ("control", control)]
 }
 

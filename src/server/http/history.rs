@@ -37,7 +37,7 @@ pub(super) async fn run(
     request: &HistoryRequest,
 ) -> Result<HistoryResult, Problem> {
     let operation = request.operation();
-    context.startup_gate.wait(Some(operation.timeout_ms)).await;
+    context.pass_startup_gate(operation.timeout_ms).await;
     let mut waits = 0;
     loop {
         let result = match ask(context, Request::Operation(operation.clone())).await {

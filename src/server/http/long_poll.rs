@@ -21,7 +21,7 @@ pub(super) async fn wait(
     let end = Instant::now() + Duration::from_millis(wait_ms.into());
     let left = || end.saturating_duration_since(Instant::now());
     let waiting = async {
-        context.startup_gate.wait(Some(wait_ms)).await;
+        context.startup_gate.wait(Some(Duration::from_millis(wait_ms.into()))).await;
         loop {
             let watched = ask(&waiter, poll, left()).await?;
             if watched.changed.is_some() || left().is_zero() {

@@ -78,7 +78,12 @@ pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Proble
 
 /// The control thread's answer, if it comes in time.
 async fn ask_control(context: &NodeContext, question: Question) -> Option<Answer> {
-    match rt::timeout(SCRAPE_TIMEOUT, LocalClient::ask_control(context, question)).await {
+    match rt::timeout(
+        SCRAPE_TIMEOUT * context.timeout_factor,
+        LocalClient::ask_control(context, question),
+    )
+    .await
+    {
         Ok(Ok(Response::Answer(answer))) => Some(answer),
         _ => None,
     }
@@ -92,7 +97,7 @@ pub(super) async fn measure_disk(context: &NodeContext) -> Option<(Option<u64>, 
         let _permit = permit;
         (free_bytes(&data), key_file_bytes(&data))
     });
-    rt::timeout(SCRAPE_TIMEOUT, measured).await.ok()
+    rt::timeout(SCRAPE_TIMEOUT * context.timeout_factor, measured).await.ok()
 }
 
 /// The sample of a value, if it is known.

@@ -85,7 +85,8 @@ pub(in crate::server) async fn serve(
     context: Arc<NodeContext>,
     _permit: Permit,
 ) -> io::Result<()> {
-    serve_within(stream, access, context, Timeouts::default()).await
+    let timeouts = Timeouts::new(context.timeout_factor);
+    serve_within(stream, access, context, timeouts).await
 }
 
 async fn serve_within(

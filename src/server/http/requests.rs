@@ -282,7 +282,7 @@ async fn read(
             };
         }
     };
-    context.startup_gate.wait(Some(read.get.timeout_ms)).await;
+    context.pass_startup_gate(read.get.timeout_ms).await;
     match ask(context, wire::Request::Get(read)).await {
         Ok(wire::Response::GetReply(reply)) => Ok(reads::get_response(&key, form, reply)),
         Ok(_) => Err(Problem::wrong_answer()),
@@ -309,7 +309,7 @@ async fn write(
     } else if !value.is_empty() {
         return Err(Problem::invalid("a delete has no body; nothing was deleted", "leave it out"));
     }
-    context.startup_gate.wait(Some(write.put.timeout_ms)).await;
+    context.pass_startup_gate(write.put.timeout_ms).await;
     let mut write = writes::with_expiry(write, expiry, context.clock.wall_ms())?;
     if let Some(condition) = condition {
         let (operation, write) = conditional::operation(write, condition);
@@ -341,7 +341,7 @@ async fn renew(
         let message = "a change of a TTL has no body; nothing was written";
         return Err(Problem::invalid(message, "send the TTL in the header ringdove-ttl"));
     }
-    context.startup_gate.wait(Some(operation.timeout_ms)).await;
+    context.pass_startup_gate(operation.timeout_ms).await;
     match ask(context, wire::Request::Operation(operation)).await {
         Ok(wire::Response::PutReply(reply)) => summary.answer(&reply),
         Ok(_) => Err(Problem::wrong_answer()),

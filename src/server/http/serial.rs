@@ -13,7 +13,7 @@ pub(super) async fn run(
     operation: Operation,
     unknown: impl FnOnce(&str) -> Problem,
 ) -> Result<Vec<CommandResult>, Problem> {
-    context.startup_gate.wait(Some(operation.timeout_ms)).await;
+    context.pass_startup_gate(operation.timeout_ms).await;
     let request = Request::Operation(operation);
     let writes = request.spec().effect != SideEffect::None;
     match ask(context, request).await {

@@ -28,8 +28,10 @@ const STALL: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(60);
 const LONG: Duration = Duration::from_secs(600);
 
-const ALL_SHORT: Timeouts = Timeouts { head: SHORT, body: SHORT, grace: SHORT, question: SHORT };
-const ALL_LONG: Timeouts = Timeouts { head: LONG, body: LONG, grace: LONG, question: LONG };
+const ALL_SHORT: Timeouts =
+    Timeouts { head: SHORT, body: SHORT, request: SHORT, grace: SHORT, question: SHORT };
+const ALL_LONG: Timeouts =
+    Timeouts { head: LONG, body: LONG, request: LONG, grace: LONG, question: LONG };
 
 /// The end of a head, after whose response the node closes the connection.
 const LAST: &str = "host: localhost\r\nconnection: close\r\n\r\n";
@@ -111,7 +113,7 @@ fn statuses(received: &str) -> Vec<&str> {
 
 #[test]
 fn the_default_timeouts_are_those_of_the_manual() {
-    let timeouts = Timeouts::default();
+    let timeouts = Timeouts::new(Default::default());
     assert_eq!(timeouts.head, Duration::from_secs(60));
     assert_eq!(timeouts.body, Duration::from_secs(120));
     let key = Key::new("b", b"k").expect("a key");

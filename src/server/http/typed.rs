@@ -18,7 +18,7 @@ pub(super) async fn answer(
     context: &RequestContext,
     request: &TypedRequest,
 ) -> Result<FullResponse, Problem> {
-    context.startup_gate.wait(Some(request.timeout_ms)).await;
+    context.pass_startup_gate(request.timeout_ms).await;
     let mut all = Results::new(Vec::new(), false);
     // A large value fills an answer, and the commands after it have not run. Those only read.
     while let Some(operation) = request.operation_after(all.results.len()) {
@@ -42,11 +42,12 @@ pub(super) async fn answer(
 
 /// The JSON of an explanation, with the key's type and the common ancestor of its siblings.
 pub(super) async fn explained(context: &RequestContext, key: &Key, told: &Explanation) -> String {
-    let reply = ask(context, Request::Operation(explain::type_operation(key))).await;
+    let timeout_ms = explain::TIMEOUT_MS * context.timeout_factor.get();
+    let reply = ask(context, Request::Operation(explain::type_operation(key, timeout_ms))).await;
     let mut remarks =
         explain::remarks(key, reply.map_err(|problem| problem.unwrap_or_else(Problem::stopping)));
     if context.view().is_some_and(|view| view.ring.policies.retention(key.bucket()).is_some()) {
-        let request = HistoryRequest::of_ancestry(key.clone(), explain::TIMEOUT_MS);
+        let request = HistoryRequest::of_ancestry(key.clone(), timeout_ms);
         match history::run(context, &request).await {
             Ok(HistoryResult::Ancestry(found)) => {
                 remarks.ancestry = Some(found).filter(|it| it.siblings.len() > 1)

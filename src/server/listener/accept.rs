@@ -76,6 +76,7 @@ async fn receive(
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     rt::end_when_gone(&stream)?;
+    let limit = HANDSHAKE_TIMEOUT * context.timeout_factor;
     let front = if let Ok(front) = rt::timeout(IDLE_AFTER, fronts::recognise(&stream)).await {
         front?
     } else if let Some(_open) = context.connections.join()
@@ -92,14 +93,14 @@ async fn receive(
     } else {
         // There is no room for another client. But the caller may be a member, and a client must be
         // refused in its own protocol.
-        rt::timeout(HANDSHAKE_TIMEOUT, fronts::recognise(&stream)).await??
+        rt::timeout(limit, fronts::recognise(&stream)).await??
     };
-    let caller = rt::timeout(HANDSHAKE_TIMEOUT, recognise(stream, front, context)).await??;
+    let caller = rt::timeout(limit, recognise(stream, front, context)).await??;
     if matches!(caller.access, Access::Unrestricted) && !context.secrets.accepts_plaintext() {
-        return rt::timeout(HANDSHAKE_TIMEOUT, caller.refuse_plain()).await?;
+        return rt::timeout(limit, caller.refuse_plain()).await?;
     }
     let admitted = caller.admit(context, (next_driver, limits.clients), handshake_permit);
-    rt::timeout(HANDSHAKE_TIMEOUT, admitted).await?
+    rt::timeout(limit, admitted).await?
 }
 
 /// Performs the TLS handshake if the caller speaks TLS, and detects the protocol inside it.

@@ -10,6 +10,7 @@ use std::io;
 use std::net::Shutdown;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 
@@ -250,7 +251,8 @@ async fn admit_client(
     context: &NodeContext,
     driver: usize,
 ) -> io::Result<()> {
-    context.startup_gate.wait(hello.patience_ms).await;
+    let patience = hello.patience_ms.map(|ms| Duration::from_millis(ms.into()));
+    context.startup_gate.wait(patience).await;
     let protocol = welcome.protocol;
     greet::write(&mut stream, &Greeting::Welcome(welcome)).await?;
     if let Purpose::Client { name } = &hello.purpose {

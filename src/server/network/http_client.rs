@@ -17,11 +17,11 @@ use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use smol_hyper::rt::FuturesIo;
 
+use crate::dial::DialDeadline;
 use crate::http::FullResponse;
 use crate::rt;
-use crate::security::{Credentials, Stream};
+use crate::security::Credentials;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an idle connection is used again. A node closes it after 60 s, and a request that is
 /// sent at that moment would have an unknown outcome.
 const MAX_IDLE: Duration = Duration::from_secs(30);
@@ -40,6 +40,8 @@ pub(in crate::server) enum SendError {
 /// The limits of one response.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::server) struct ResponseLimits {
+    /// When a new connection must be open, if one is needed.
+    pub(in crate::server) connect: DialDeadline,
     pub(in crate::server) time: Duration,
     pub(in crate::server) bytes: usize,
 }
@@ -90,7 +92,7 @@ impl HttpClient {
     ) -> Result<FullResponse, SendError> {
         let mut connection = match self.take_idle(to) {
             Some(connection) => connection,
-            None => Connection::open(to, credentials).await.map_err(SendError::NotSent)?,
+            None => Connection::open(to, credentials, limits.connect).await?,
         };
         let response = rt::timeout(limits.time, connection.exchange(request, limits.bytes)).await;
         let response = response.map_err(|_| late(limits.time))??;
@@ -108,11 +110,11 @@ impl HttpClient {
         to: SocketAddr,
         credentials: Option<&Credentials>,
         request: Request<Bytes>,
-        limit: Duration,
+        limits: ResponseLimits,
     ) -> Result<Response<StreamedBody>, SendError> {
-        let mut connection = Connection::open(to, credentials).await.map_err(SendError::NotSent)?;
-        let response = rt::timeout(limit, connection.begin(request)).await;
-        let response = response.map_err(|_| late(limit))??;
+        let mut connection = Connection::open(to, credentials, limits.connect).await?;
+        let response = rt::timeout(limits.time, connection.begin(request)).await;
+        let response = response.map_err(|_| late(limits.time))??;
         Ok(response.map(|body| StreamedBody { body, _connection: connection }))
     }
 
@@ -129,23 +131,21 @@ impl HttpClient {
 }
 
 impl Connection {
-    async fn open(to: SocketAddr, credentials: Option<&Credentials>) -> Result<Self, String> {
-        let (stream, authorization) = match credentials {
-            Some(credentials) => {
-                let connected = credentials.connect(to, CONNECT_TIMEOUT).await;
-                let (stream, token) = connected.map_err(|why| why.to_string())?;
-                let bearer = format!("Bearer {}", *token.to_text());
-                let mut bearer = HeaderValue::try_from(bearer).expect("tokens are ASCII");
-                bearer.set_sensitive(true);
-                (stream, Some(bearer))
-            }
-            None => {
-                let socket = rt::connect(to, CONNECT_TIMEOUT).await;
-                (Stream::from(socket.map_err(|why| why.to_string())?), None)
-            }
-        };
-        let (sender, driver) =
-            http1::handshake(FuturesIo::new(stream)).await.map_err(|why| why.to_string())?;
+    async fn open(
+        to: SocketAddr,
+        credentials: Option<&Credentials>,
+        deadline: DialDeadline,
+    ) -> Result<Self, SendError> {
+        let connected = deadline.connect(to, credentials).await;
+        let (stream, token) = connected.map_err(|error| SendError::NotSent(error.why))?;
+        let authorization = token.map(|token| {
+            let bearer = format!("Bearer {}", *token.to_text());
+            let mut bearer = HeaderValue::try_from(bearer).expect("tokens are ASCII");
+            bearer.set_sensitive(true);
+            bearer
+        });
+        let handshake = http1::handshake(FuturesIo::new(stream)).await;
+        let (sender, driver) = handshake.map_err(|why| SendError::NotSent(why.to_string()))?;
         let (open, closed) = async_channel::bounded(1);
         // The driver's errors reach the request that they affect.
         let driving = async move { drop(driver.await) };

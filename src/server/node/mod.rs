@@ -173,6 +173,7 @@ impl Node {
         }
         let mut control = Control::new(control, state, rand::rng().random())?;
         control.set_hold_protocol(options.hold_protocol);
+        control.set_timeout_factor(options.timeout_factor);
         control.set_listen_addr(addr);
         control.set_redis_off(!config.fronts.redis);
         let ends = log_ends(&prepared);
@@ -202,12 +203,9 @@ impl Node {
             closed: AtomicBool::new(false),
             is_unreached: AtomicBool::new(false),
             is_in_place_of_member: AtomicBool::new(false),
-            startup_gate: StartupGate::new(if was_member || !config.seeds.is_empty() {
-                FIRST_CONTACT_TIMEOUT
-            } else {
-                Duration::ZERO
-            }),
+            startup_gate: StartupGate::new(FIRST_CONTACT_TIMEOUT * options.timeout_factor),
             progress: Progress::new(directory.shards),
+            timeout_factor: options.timeout_factor,
             clock: Clock::start(),
             clock_offsets: Mutex::default(),
             first_client_id: rand::random_range(1..1 << 52),
@@ -221,6 +219,7 @@ impl Node {
             data: &config.data,
             positions: &positions,
             writes_wait_for_fsync: config.sync == SyncMode::Always,
+            timeout_factor: options.timeout_factor,
         };
         let mailbox = context.control.clone();
         let watchdog = watchdog::start(watched, move |stall, was_disk_slow| {
@@ -419,7 +418,9 @@ impl Node {
         }
         // No driver is left to answer, so tasks that still wait for a reply must be woken.
         self.context.local_client.close();
-        rt::block_on(self.context.connections.end(LAST_REPLIES_TIMEOUT));
+        rt::block_on(
+            self.context.connections.end(LAST_REPLIES_TIMEOUT * self.context.timeout_factor),
+        );
     }
 
     /// Whether in-process requests are in flight, or their responses are being sent.
@@ -435,7 +436,7 @@ impl Node {
             driver.complete(Completion::Stop(drain_guard.clone()));
         }
         drop(drain_guard);
-        let until = Instant::now() + DRAIN_TIMEOUT;
+        let until = Instant::now() + DRAIN_TIMEOUT * self.context.timeout_factor;
         let late = drained.recv_deadline(until);
         while self.is_busy() && Instant::now() < until {
             std::thread::sleep(DRAIN_POLL_INTERVAL);

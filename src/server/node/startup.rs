@@ -101,7 +101,8 @@ impl Startup<'_> {
             // Salvaging loses writes. Without an operator's decision, that is allowed only if other
             // replicas can supply them.
             if decided.is_none() {
-                let timeout = self.options.replica_wait.unwrap_or(REPLICA_WAIT);
+                let timeout =
+                    self.options.replica_wait.unwrap_or(REPLICA_WAIT * self.options.timeout_factor);
                 await_replicas(&mut self.peers, self.state, timeout).map_err(|reason| {
                     StartError::Store { shard, why: damaged(format!("{why}; {reason}")) }
                 })?;

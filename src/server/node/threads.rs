@@ -72,6 +72,7 @@ pub(super) fn spawn_drivers(
             secrets: Arc::clone(&context.secrets),
             links: context.links.clone(),
             advertise: context.advertise,
+            timeout_factor: context.timeout_factor,
             sync: config.sync,
             clock: context.clock.clone(),
             stamps: stamps.clone(),
@@ -84,7 +85,7 @@ pub(super) fn spawn_drivers(
             clients: Arc::clone(&context.clients),
             client_bytes: config.limits.request_bytes as usize,
         };
-        let defaults = ShardConfig::default();
+        let defaults = ShardConfig::with_timeout_factor(context.timeout_factor);
         let shard = ShardConfig {
             shard: number,
             shards: context.shards,

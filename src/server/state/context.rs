@@ -24,6 +24,7 @@ use crate::server::notices::Notices;
 use crate::server::queues::control_mailbox::ControlMailbox;
 use crate::server::queues::inbox::Mailbox;
 use crate::server::queues::local_client::LocalClient;
+use crate::timeouts::TimeoutFactor;
 use crate::wire::{Caller, Hello, Host, Purpose, Refused, Welcome};
 
 /// The state that all parts of one node share.
@@ -67,6 +68,8 @@ pub(in crate::server) struct NodeContext {
     pub(in crate::server) is_in_place_of_member: AtomicBool,
     /// What the watchdog sees of the node's threads.
     pub(in crate::server) progress: Arc<Progress>,
+    /// Multiplies the deadlines at which the node gives up.
+    pub(in crate::server) timeout_factor: TimeoutFactor,
     /// The node's clock.
     pub(in crate::server) clock: Clock,
     /// Clients wait here right after a start.
@@ -107,9 +110,9 @@ impl StartupGate {
     }
 
     /// Waits until the gate is open, or until half of the client's timeout has passed.
-    pub(in crate::server) async fn wait(&self, patience_ms: Option<u32>) {
+    pub(in crate::server) async fn wait(&self, patience: Option<Duration>) {
         let left = self.until.saturating_duration_since(Instant::now());
-        let half = patience_ms.map(|ms| Duration::from_millis(ms.into()) / 2);
+        let half = patience.map(|patience| patience / 2);
         let _ = rt::timeout(half.map_or(left, |half| half.min(left)), self.opened.recv()).await;
     }
 }

@@ -16,6 +16,7 @@ use crate::server::queues::control_mailbox::ControlMailbox;
 use crate::server::queues::inbox::Mailbox;
 use crate::server::queues::local_client::LocalClient;
 use crate::storage::RestoreFile;
+use crate::timeouts::TimeoutFactor;
 
 /// A driver's handles to the rest of its node.
 #[derive(Debug, Clone)]
@@ -36,6 +37,8 @@ pub(in crate::server) struct DriverContext {
     pub(in crate::server) links: Links,
     /// The address by which `links` know this node.
     pub(in crate::server) advertise: SocketAddr,
+    /// Multiplies the deadlines at which the node gives up.
+    pub(in crate::server) timeout_factor: TimeoutFactor,
     /// When written data is made durable with fsync.
     pub(in crate::server) sync: SyncMode,
     /// The node's clock.

@@ -11,7 +11,7 @@ use async_channel::{Receiver, Sender};
 use super::requests::{Request, Workload};
 use crate::cli::args::{BenchArgs, Common};
 use crate::cli::connection::credentials::credentials;
-use crate::cli::connection::{Client, client_options, with_port, wrong_answer};
+use crate::cli::connection::{Client, Dialler, with_port, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -61,10 +61,11 @@ impl Clients {
         output: &mut Output,
     ) -> Result<Self, CliError> {
         let nodes = nodes(common, args, first).await?;
-        let (options, credentials) = (client_options(common), credentials(common)?);
+        let credentials = credentials(common)?;
         let open = |endpoints: Vec<String>| {
-            let (options, credentials) = (options.clone(), credentials.clone());
-            rt::spawn(async move { Client::open(&endpoints, options, credentials).await })
+            let dialler = Dialler::of(common);
+            let credentials = credentials.clone();
+            rt::spawn(async move { dialler.open(&endpoints, credentials).await })
         };
         let probes = Vec::from_iter(nodes.iter().map(|(_, addr)| open(vec![addr.clone()])));
         let mut unreachable = Vec::new();

@@ -22,6 +22,7 @@ use self::schedule::Schedule;
 use self::stats::Stats;
 use crate::cli::args::{BenchArgs, Common, Format};
 use crate::cli::connection::connect;
+use crate::cli::connection::request_timeout;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -48,7 +49,8 @@ pub(crate) async fn bench(
     }
     let mut requests = Requests::new(args);
     let workload = Arc::new(Workload::new(args, requests.value()));
-    let (start, timeout) = (Instant::now(), common.timeout);
+    let start = Instant::now();
+    let timeout = request_timeout(common);
     let places = u32::from(args.connections) * u32::from(args.in_flight);
     let schedule = match args.rate {
         Some(rate) => Schedule::open_loop(start, args.warm, args.seconds, rate),

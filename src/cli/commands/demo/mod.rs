@@ -77,7 +77,7 @@ pub(crate) fn demo(
 ) -> Result<Exit, CliError> {
     #[cfg(feature = "http")]
     if args.web {
-        return web::run(args, output);
+        return web::run(common, args, output);
     } else if args.listen.is_some() {
         return Err(CliError::usage("--listen is the address of the console", "add --web"));
     }
@@ -86,7 +86,7 @@ pub(crate) fn demo(
     own.width = output.width;
     own.print(format!("starting {} nodes in this process …\n", args.nodes));
     own.flush();
-    let nodes = Nodes::start(&vec![""; args.nodes.into()])?;
+    let nodes = Nodes::start(&vec![""; args.nodes.into()], common.timeout_factor)?;
     let common = Common { writer: writer(common), ..common.clone() };
     let mut session =
         Session { nodes, current: 0, common, output: own, echo: !terminal, failures: 0 };

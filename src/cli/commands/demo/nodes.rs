@@ -11,12 +11,14 @@ use std::time::{Duration, Instant};
 use futures_lite::FutureExt;
 use rand::RngExt;
 
+use crate::cli::connection::default_options;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::words::list;
 use crate::client::{Client, ClientOptions};
 use crate::rt;
-use crate::server::{Links, Node, NodeConfig, StartError};
+use crate::server::{Links, Node, NodeConfig, NodeOptions, StartError};
+use crate::timeouts::TimeoutFactor;
 use crate::wire::{Answer, MemberInfo, Question};
 
 /// The names of the nodes.
@@ -27,6 +29,8 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 const SEGMENT_BYTES: u32 = 8 << 20;
 /// The number of attempts to remove a directory to which running nodes still write.
 const REMOVE_ATTEMPTS: usize = 5;
+/// How long a node has to answer one poll.
+const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which nodes are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The number of attempts to find free ports. Another process may take one before a node binds it.
@@ -39,6 +43,7 @@ pub(super) struct Nodes {
     instances: Vec<DemoNode>,
     /// The number of nodes with which the demo began.
     founders: usize,
+    pub(super) timeout_factor: TimeoutFactor,
     /// Groups of nodes that cannot reach each other; a single one when the network is whole.
     pub(super) groups: Vec<Vec<usize>>,
 }
@@ -105,9 +110,9 @@ impl Drop for Nodes {
 
 impl Nodes {
     /// Starts one node for each entry of `zones`, and waits until all of them see all others.
-    pub(super) fn start(zones: &[&str]) -> Result<Nodes, CliError> {
+    pub(super) fn start(zones: &[&str], factor: TimeoutFactor) -> Result<Nodes, CliError> {
         for attempt in 1.. {
-            match Nodes::try_start(zones) {
+            match Nodes::try_start(zones, factor) {
                 // Another process took a port between its choice and its use.
                 Err(StartFailure::Start(StartError::Listen { .. })) if attempt < PORT_TRIES => {}
                 Err(failed) => return Err(failed.into()),
@@ -120,7 +125,7 @@ impl Nodes {
         unreachable!("the last attempt returns")
     }
 
-    fn try_start(zones: &[&str]) -> Result<Nodes, StartFailure> {
+    fn try_start(zones: &[&str], timeout_factor: TimeoutFactor) -> Result<Nodes, StartFailure> {
         let directory = Directory::make()?;
         let addrs = free_addrs(zones.len())?;
         let instance = |((name, zone), addr): ((char, &&str), SocketAddr)| DemoNode {
@@ -134,6 +139,7 @@ impl Nodes {
             links: Links::new(),
             instances: NAMES.zip(zones).zip(addrs).map(instance).collect(),
             founders: zones.len(),
+            timeout_factor,
             groups: vec![(0..zones.len()).collect()],
         };
         for at in 0..zones.len() {
@@ -150,7 +156,7 @@ impl Nodes {
             _ => founders.iter().map(|instance| instance.addr.to_string()).collect(),
         };
         let instance = &mut self.instances[at];
-        instance.node = Some(Node::start(NodeConfig {
+        let config = NodeConfig {
             listen: instance.addr,
             seeds,
             name: Some(instance.name.clone()),
@@ -160,7 +166,9 @@ impl Nodes {
             pages: Some(self.directory.0.clone()),
             links: self.links.clone(),
             ..NodeConfig::new(self.directory.0.join(&instance.name))
-        })?);
+        };
+        let options = NodeOptions { timeout_factor: self.timeout_factor, ..NodeOptions::default() };
+        instance.node = Some(Node::start_with(config, options)?);
         Ok(())
     }
 
@@ -300,7 +308,8 @@ impl Nodes {
     }
 
     pub(super) fn ask(&self, at: usize, question: Question) -> Option<Answer> {
-        let options = ClientOptions { timeout: Duration::from_secs(2), ..ClientOptions::default() };
+        let timeout = QUESTION_TIMEOUT * self.timeout_factor;
+        let options = ClientOptions { timeout, ..default_options(self.timeout_factor) };
         let addr = self.addr(at).to_string();
         rt::block_on(async {
             let client = Client::connect(&[addr], options).await.ok()?;
@@ -309,15 +318,13 @@ impl Nodes {
     }
 
     pub(super) fn wait(&self, what: &str, mut done: impl FnMut() -> bool) -> Result<(), CliError> {
-        let until = Instant::now() + CONVERGENCE_TIMEOUT;
+        let limit = CONVERGENCE_TIMEOUT * self.timeout_factor;
+        let until = Instant::now() + limit;
         while !done() {
             if Instant::now() > until {
                 return Err(CliError::new(
                     Exit::Error,
-                    format!(
-                        "after {} s it was not yet true that {what}",
-                        CONVERGENCE_TIMEOUT.as_secs()
-                    ),
+                    format!("after {} s it was not yet true that {what}", limit.as_secs()),
                     "the network is as you asked, but the nodes have not caught up",
                     "look at `members @a` and `status @a`; RINGDOVE_LOG=debug shows more",
                 ));

@@ -9,10 +9,10 @@ use std::io::BufRead;
 use super::Session;
 use super::verb::Verb;
 use crate::cli::connection::Client;
+use crate::cli::connection::default_options;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::words::{list, wrapped};
-use crate::client::ClientOptions;
 use crate::rt;
 use crate::wire::{Answer, Question};
 
@@ -136,7 +136,8 @@ fn steps(key: &str, near: &str, left: &[String], right: &[String]) -> Vec<Step> 
 fn straddling_key(session: &Session, left: &[String]) -> Result<(String, String), CliError> {
     let addr = session.nodes.addr(0).to_string();
     rt::block_on(async {
-        let client = Client::open(&[addr], ClientOptions::default(), None).await?;
+        let client =
+            Client::open(&[addr], default_options(session.nodes.timeout_factor), None).await?;
         for nth in 1..=KEYS {
             let key = format!("cart/{nth}");
             let question =

@@ -11,12 +11,13 @@ use serde::{Deserialize, Serialize};
 
 use super::load::Load;
 use super::nodes::Nodes;
-use crate::cli::args::{DemoArgs, Format};
+use crate::cli::args::{Common, DemoArgs, Format};
 use crate::cli::commands::console_port;
+use crate::cli::connection::{default_options, proxy_timeouts};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::client::{Client, ClientOptions};
+use crate::client::Client;
 use crate::render::json_line;
 use crate::ring::BucketPolicy;
 use crate::rt;
@@ -84,7 +85,7 @@ struct WebDemo {
 }
 
 /// Runs the demo until the process is stopped.
-pub(super) fn run(args: &DemoArgs, output: &mut Output) -> Result<Exit, CliError> {
+pub(super) fn run(common: &Common, args: &DemoArgs, output: &mut Output) -> Result<Exit, CliError> {
     if args.tour || args.strict {
         return Err(CliError::usage(
             "--tour and --strict are for the demo's prompt, which --web does not have",
@@ -96,8 +97,8 @@ pub(super) fn run(args: &DemoArgs, output: &mut Output) -> Result<Exit, CliError
     let count = usize::from(args.nodes);
     let zones: Vec<&str> = (0..count).map(|at| ZONES[2 * at / count]).collect();
     output.note(&format!("starting {count} nodes in this process …"));
-    let nodes = Nodes::start(&zones)?;
-    rt::block_on(set_story_policy(nodes.addr(0)))?;
+    let nodes = Nodes::start(&zones, common.timeout_factor)?;
+    rt::block_on(set_story_policy(&nodes))?;
     if output.format == Format::Table {
         for (at, zone) in zones.iter().enumerate() {
             output.print(format!("{}  {zone}  {}\n", nodes.name(at), nodes.addr(at)));
@@ -108,12 +109,14 @@ pub(super) fn run(args: &DemoArgs, output: &mut Output) -> Result<Exit, CliError
     }
     console_port::announce(&proxy, output);
     let demo = Mutex::new(WebDemo { nodes, load: Load::default() });
-    rt::block_on(proxy.serve(Upstream::Demo(Arc::new(demo))));
+    rt::block_on(proxy.serve(Upstream::Demo(Arc::new(demo)), proxy_timeouts(common)));
     Ok(Exit::Ok)
 }
 
-async fn set_story_policy(node: SocketAddr) -> Result<(), CliError> {
-    let client = Client::connect(&[node.to_string()], ClientOptions::default()).await?;
+async fn set_story_policy(nodes: &Nodes) -> Result<(), CliError> {
+    let client =
+        Client::connect(&[nodes.addr(0).to_string()], default_options(nodes.timeout_factor))
+            .await?;
     let mut policy = BucketPolicy::default();
     policy.available = true;
     policy.history_ms = Some(STORY_HISTORY_MS);

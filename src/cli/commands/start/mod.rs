@@ -63,7 +63,7 @@ pub(crate) fn start(
     };
     let how = describe_fsync(settings.sync);
     report_event(output, "data", None, &format!("data in {data} ({whose}), synced {how}"));
-    let node = Node::start_with(config, options_of(&settings))
+    let node = Node::start_with(config, options_of(&settings, common))
         .map_err(|error| start_error(&error, &settings))?;
     // Whoever reads the next lines may ask the node to stop at once, and that signal must not be lost.
     let signals = rt::StopSignals::listen();
@@ -173,7 +173,7 @@ fn config_of(settings: &Settings, output: &mut Output) -> Result<NodeConfig, Cli
     })
 }
 
-fn options_of(settings: &Settings) -> NodeOptions {
+fn options_of(settings: &Settings, common: &Common) -> NodeOptions {
     NodeOptions {
         advertised_name: settings.advertise.as_deref().and_then(addresses::name_in),
         expect: settings.expect,
@@ -183,6 +183,7 @@ fn options_of(settings: &Settings) -> NodeOptions {
         hold_protocol: settings.hold_protocol,
         no_console: settings.no_console,
         default_timeout: None,
+        timeout_factor: common.timeout_factor,
     }
 }
 

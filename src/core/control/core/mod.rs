@@ -28,6 +28,7 @@ use super::ring_analysis::progress_estimate::ProgressEstimate;
 use super::ring_analysis::step_times::StepTimes;
 use super::state::{ControlConfig, ControlState};
 use crate::ring::{Member, MemberNumber, NodeId, Ring};
+use crate::timeouts::TimeoutFactor;
 use crate::wire::RecoveryState;
 use crate::wire::control::ControlMessage;
 use crate::wire::datagram::FounderInfo;
@@ -133,6 +134,7 @@ impl Core {
                 now: Duration::ZERO,
                 past: None,
                 holds_protocol: false,
+                timeout_factor: TimeoutFactor::ONE,
                 redis_off: false,
                 dialled: BTreeMap::new(),
                 listen: None,

@@ -148,8 +148,9 @@ impl Core {
         let (moved, seed) = (&self.me.state.moved, self.random.random());
         self.step_times.on_ring_adopted(ring, self.me.now);
         self.progress.on_ring_adopted(ring, self.me.now);
-        let members =
+        let mut members =
             Membership::new((**ring).clone(), moved, voice, seed, self.me.now, &mut self.effects);
+        members.timeout_factor = self.me.timeout_factor;
         self.phase = Phase::Member(Box::new(members));
     }
 }

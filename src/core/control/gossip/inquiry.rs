@@ -37,12 +37,12 @@ const RETRY_ROUND: Duration = Duration::from_millis(250);
 /// How many others are asked to probe a member.
 const RELAYS: usize = 3;
 /// After how many rounds without any sign a member is suspected.
-const MAX_SILENT_ROUNDS: u8 = 3;
+const MAX_SILENT_ROUNDS: u32 = 3;
 /// After how long without a sign this node stops sending data to a member. That is about two
 /// rounds, and does not grow with poor local health.
 const DOUBT_DELAY: Duration = Duration::from_millis(660);
 /// After how many rounds without an ack a member that shows other signs of life is unreachable.
-const MAX_MISSED_ROUNDS: u8 = 6;
+const MAX_MISSED_ROUNDS: u32 = 6;
 /// The most probes that may be in flight on behalf of other members.
 const MAX_RELAYED_PROBES: usize = 64;
 
@@ -76,7 +76,7 @@ pub(super) struct Inquiry {
     /// node already doubts it, or had a sign.
     doubt_at: Now,
     first: bool,
-    silent: u8,
+    silent: u32,
     seq: u64,
     /// The factor by which all timeouts are lengthened.
     timeout_multiplier: u32,
@@ -129,7 +129,7 @@ impl Membership {
             nacks: 0,
             reached: false,
             reached_by_relay: false,
-            doubt_at: now + DOUBT_DELAY,
+            doubt_at: now + DOUBT_DELAY * self.timeout_factor,
             first: true,
             silent: 0,
             seq,
@@ -169,9 +169,10 @@ impl Membership {
         // The count outlasts the inquiry. A member that can send but not be reached refutes every
         // suspicion, and would otherwise be up again each time.
         known.missed_rounds = known.missed_rounds.saturating_add(1);
-        let unreachable = known.unreachable || known.missed_rounds >= MAX_MISSED_ROUNDS;
+        let unreachable = known.unreachable
+            || known.missed_rounds >= MAX_MISSED_ROUNDS * self.timeout_factor.get();
         self.changed |= reached && unreachable != known.unreachable;
-        if silent >= MAX_SILENT_ROUNDS {
+        if silent >= MAX_SILENT_ROUNDS * self.timeout_factor.get() {
             self.detector.inquiries.remove(&of);
             known.doubted = false;
             return self.suspect(now, of, effects);
@@ -217,7 +218,7 @@ impl Membership {
         let seq = self.probe(now, of, effects);
         let Some(inquiry) = self.detector.inquiries.get_mut(&of) else { return };
         if inquiry.doubt_at == Duration::MAX {
-            inquiry.doubt_at = now + DOUBT_DELAY;
+            inquiry.doubt_at = now + DOUBT_DELAY * self.timeout_factor;
         }
         (inquiry.began, inquiry.until) = (now, now + RETRY_ROUND * inquiry.timeout_multiplier);
         (inquiry.seq, inquiry.nacks, inquiry.reached, inquiry.first) = (seq, 0, false, false);

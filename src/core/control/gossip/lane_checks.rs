@@ -16,6 +16,7 @@ use super::RemoteMember;
 use super::stalls::RECOVERY_TIME;
 use crate::control::event::{Effect, Now};
 use crate::ring::MemberNumber;
+use crate::timeouts::TimeoutFactor;
 
 /// The time between two checks of this node, and between the repetitions of one that has no answer.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -88,12 +89,13 @@ impl LaneChecks {
         &mut self,
         now: Now,
         others: &BTreeMap<MemberNumber, RemoteMember>,
+        factor: TimeoutFactor,
         effects: &mut Vec<Effect>,
     ) -> bool {
         if self.next.is_none_or(|next| now < next) {
             return false;
         }
-        self.next = Some(now + CHECK_INTERVAL);
+        self.next = Some(now + CHECK_INTERVAL * factor);
         // Whatever else keeps a member from answering is reported as that.
         let is_checked = |member: &MemberNumber| {
             others

@@ -74,6 +74,8 @@ use rumours::Rumours;
 use view::PublishedView;
 pub(super) use view::two_rings;
 
+use crate::timeouts::TimeoutFactor;
+
 /// How often an outdated process of a member is told of the later one.
 const CORRECTION_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -123,6 +125,8 @@ pub(super) struct Membership {
     numbers: BTreeMap<NodeId, MemberNumber>,
     pub local: LocalMember,
     pub time: ClusterTime,
+    /// Multiplies the silence after which a member is doubted or suspected, or its lane is late.
+    pub timeout_factor: TimeoutFactor,
     /// Until when this node says that it has no memory for new keys.
     pub keys_full_until: Option<Now>,
     /// Until when this node counts as stalled.
@@ -184,6 +188,7 @@ impl Membership {
             keys_full_until: None,
             stalled_until: Duration::ZERO,
             slow_disk_until: Duration::ZERO,
+            timeout_factor: TimeoutFactor::ONE,
             lane_checks: LaneChecks::default(),
             avoided: BTreeSet::new(),
             detector: Detector::new(now),

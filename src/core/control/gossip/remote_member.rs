@@ -53,7 +53,7 @@ pub(in crate::control) struct RemoteMember {
     /// Whether there are signs that it runs, but it does not answer this node's probes.
     pub unreachable: bool,
     /// In how many rounds of inquiries it has not answered since its last ack.
-    pub missed_rounds: u8,
+    pub missed_rounds: u32,
     /// Whether a relay reached it in the inquiry that last found it unreachable.
     pub reached_by_relay: bool,
     /// Whether it was up when the view was last published.

@@ -78,7 +78,7 @@ impl Membership {
             self.set_disk_was_slow(now, false, effects);
         }
         let is_due = self.lane_checks.next_deadline().is_some_and(|due| due <= now);
-        self.changed |= self.lane_checks.tick(now, &self.others, effects);
+        self.changed |= self.lane_checks.tick(now, &self.others, self.timeout_factor, effects);
         if is_due {
             self.report_broken_link(now, effects);
         }
@@ -90,10 +90,10 @@ impl Membership {
         let is_cut_off = |(member, known): &(&MemberNumber, &RemoteMember)| {
             let is_unreachable = known.unreachable && known.reached_by_relay && !known.up;
             self.has_stalled_lane(**member)
-                || is_unreachable && now >= known.since + BROKEN_LINK_DELAY
+                || is_unreachable && now >= known.since + BROKEN_LINK_DELAY * self.timeout_factor
                 || known.up
                     && known.answers_without_lanes()
-                    && now >= known.lane_since + BROKEN_LINK_DELAY
+                    && now >= known.lane_since + BROKEN_LINK_DELAY * self.timeout_factor
         };
         let member = self.others.iter().find(is_cut_off).map(|(member, _)| *member);
         if std::mem::replace(&mut self.local.cut_off_from, member) != member {

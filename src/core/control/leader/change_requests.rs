@@ -139,7 +139,8 @@ impl ChangeRequests {
             matches!(leadership.leader(core), Err(NoLeader::NoQuorum | NoLeader::Forked));
         let is_over = |asked: &PendingChange| {
             let short = hopeless && asked.decided.is_none();
-            now >= asked.since + if short { NO_LEADER_TIMEOUT } else { CLIENT_TIMEOUT }
+            let timeout = if short { NO_LEADER_TIMEOUT } else { CLIENT_TIMEOUT };
+            now >= asked.since + timeout * core.me.timeout_factor
         };
         let asked = self.pending.iter();
         let over = asked.filter(|(_, asked)| is_over(asked)).map(|(at, _)| *at);
@@ -210,7 +211,7 @@ impl ChangeRequests {
         if let Some((_, number, outcome)) = ended.cloned() {
             return self.send_outcome(core, from, number, outcome);
         }
-        let until = core.me.now + NO_LEADER_TIMEOUT;
+        let until = core.me.now + NO_LEADER_TIMEOUT * core.me.timeout_factor;
         // A resent request keeps its place in the queue. One that finds the queue full is dropped,
         // and its sender tries again.
         let same = |one: &&mut QueuedChange| (one.from, one.wanted.number) == (from, wanted.number);
@@ -380,7 +381,7 @@ impl ChangeRequests {
         core.carry_out(out);
         let epoch = forced
             .map_err(|why| RingRequest::Force.refused(why.to_string(), "run `ringdove members`"))?;
-        self.wait_for(waits, epoch, core.me.now + NO_LEADER_TIMEOUT);
+        self.wait_for(waits, epoch, core.me.now + NO_LEADER_TIMEOUT * core.me.timeout_factor);
         Ok(())
     }
 

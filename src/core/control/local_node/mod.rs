@@ -25,6 +25,8 @@ use crate::wire::datagram::{
 use crate::wire::gossip::Protocols;
 use seeds::Seeds;
 
+use crate::timeouts::TimeoutFactor;
+
 /// The node, as its control machine knows it.
 #[derive(Debug)]
 pub(super) struct LocalNode {
@@ -46,6 +48,8 @@ pub(super) struct LocalNode {
     pub keys: u64,
     /// Whether an operator has this node delay the switch to a newer protocol.
     pub holds_protocol: bool,
+    /// Multiplies the deadlines at which this node gives up.
+    pub timeout_factor: TimeoutFactor,
     /// Whether this node's Redis front is turned off.
     pub redis_off: bool,
     /// The [`ControlState::protocol`] that is fsynced.

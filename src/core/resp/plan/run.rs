@@ -16,8 +16,8 @@ use crate::wire::{
     Response, Results, TRANSACTION_MEMBERS_MAX, Version,
 };
 
-/// How long the node may take to remove many members, which it does in steps.
-const REMOVAL_TIMEOUT_MS: u32 = 60_000;
+/// The node removes many members in steps, and may take as long as it allows any request.
+const REMOVAL_TIMEOUT_MS: u32 = u32::MAX;
 
 /// The calls for one key, on their way.
 #[derive(Default)]

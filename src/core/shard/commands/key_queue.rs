@@ -94,7 +94,7 @@ impl Coordinator<'_> {
         }
         let Some(view) = &self.core.view else { return };
         let hold = if group.turn.is_some() { SERIAL_HOLD_MAX } else { STEPS_HOLD_MAX };
-        let ends_at = self.core.now.elapsed + hold;
+        let ends_at = self.core.now.elapsed + hold * self.core.config.timeout_factor;
         self.state.key_queues.entry(group.token).or_insert_with(|| {
             let replicas = view.ring.replica_set(group.slot());
             let near = replicas.iter().filter(|it| view.is_near(**it) && view.is_up(**it)).count();

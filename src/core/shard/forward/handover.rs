@@ -169,12 +169,13 @@ impl Handovers {
                 self.end_return(core)
             }
             Return::AwaitsPeers { until } => {
-                let is_late = now >= *until.get_or_insert(now + PEERS_TIMEOUT);
+                let factor = core.config.timeout_factor;
+                let is_late = now >= *until.get_or_insert(now + PEERS_TIMEOUT * factor);
                 if is_late || view.ring.members.iter().all(|member| view.is_up(member.number)) {
                     self.send_notices(core, &view);
                     core.slow_peers.begin_handover(view.me, OWN_NOTICE);
                     self.own_return = Return::AwaitsAcknowledgements {
-                        until: now + ACKNOWLEDGEMENT_TIMEOUT,
+                        until: now + ACKNOWLEDGEMENT_TIMEOUT * factor,
                         earlier: core.client_routes.snapshot(),
                     };
                 }

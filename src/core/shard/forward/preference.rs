@@ -95,7 +95,7 @@ pub(super) fn is_silent(core: &Core, replica: MemberNumber) -> bool {
     core.slow_peers.probed_at(replica).is_some_and(|at| {
         let is_near = core.view.as_ref().is_some_and(|view| view.is_near(replica));
         let patience = if is_near { SILENT_AFTER } else { FAR_SILENT_AFTER };
-        at + patience <= core.now.elapsed
+        at + patience * core.config.timeout_factor <= core.now.elapsed
     })
 }
 

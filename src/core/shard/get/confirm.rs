@@ -165,7 +165,10 @@ impl Confirmations {
         }
         let patience = core.config.timeout_default / core.config.hedge_divisor;
         let wait = match reason {
-            Reason::Commands { in_flight } => core.pacer.hedge_delay(in_flight, patience),
+            Reason::Commands { in_flight } => {
+                let delay = core.pacer.hedge_delay(in_flight, patience);
+                patience.min(delay * core.config.timeout_factor)
+            }
             Reason::Expiry | Reason::Sweeps => patience,
         };
         self.waiting.insert(id, core.now.elapsed + wait, 0, confirmation);

@@ -159,7 +159,7 @@ impl Sweep {
 fn patience(core: &Core, slot: Slot) -> Option<Duration> {
     let view = core.view.as_ref()?;
     let mut live = view.ring.replica_set(slot).iter().filter(|it| view.is_up(**it));
-    Some(LEFT_AFTER * (1 + live.position(|it| *it == view.me)? as u32))
+    Some(LEFT_AFTER * core.config.timeout_factor * (1 + live.position(|it| *it == view.me)? as u32))
 }
 
 /// What stands for a value that no replica can read. Any step for its entry deletes it.

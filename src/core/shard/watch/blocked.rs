@@ -114,7 +114,8 @@ impl BlockedPops {
             for id in Vec::from_iter(queue.waiters.iter().take(count).map(|(_, id)| *id)) {
                 self.wake(core, id);
                 self.woken.insert(token);
-                self.recheck_at.get_or_insert(core.now.elapsed + RECHECK_DELAY);
+                let delay = RECHECK_DELAY * core.config.timeout_factor;
+                self.recheck_at.get_or_insert(core.now.elapsed + delay);
             }
         }
     }

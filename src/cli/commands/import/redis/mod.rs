@@ -56,6 +56,7 @@ pub(super) async fn import_redis(
         Target::Verify(_) => Mode::Verify,
     };
     let began = Instant::now();
+    let timeout = common.timeout;
     let bucket = args.into.clone();
     let own_cluster = match &target {
         Target::Copy { cluster, .. } | Target::Verify(cluster) => {
@@ -75,7 +76,7 @@ pub(super) async fn import_redis(
         },
     };
     let (source, calls) = rt::blocking(move || {
-        let mut source = Source::open(&address, bucket.as_deref(), redis)?;
+        let mut source = Source::open(&address, bucket.as_deref(), redis, timeout)?;
         if let Some(cluster) = own_cluster {
             source.check_is_other_than(&cluster.to_string())?;
         }

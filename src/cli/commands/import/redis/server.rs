@@ -6,14 +6,17 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::dial::{DialDeadline, DialStep};
 use crate::resp::{RedisAddress, SourceReply, write_command};
+use crate::rt;
 use crate::security::{BlockingStream, connect_to_foreign_server};
 
+/// How long connecting may take without `--timeout`.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the server may be silent. It may be busy with another client's slow command.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -32,6 +35,8 @@ pub(super) struct Location {
     pub(super) address: RedisAddress,
     /// The names that its certificate may have instead of its host, if another server has told that.
     pub(super) other_names: Vec<String>,
+    /// The limit on connecting, if `--timeout` states one.
+    pub(super) timeout: Option<Duration>,
 }
 
 pub(super) struct Server {
@@ -134,11 +139,11 @@ impl Server {
 
 /// Opens a connection, and logs in.
 fn log_in(location: &Location) -> io::Result<Stream> {
-    let Location { address, other_names } = location;
-    let mut opened = open(address, &address.host);
+    let Location { address, other_names, .. } = location;
+    let mut opened = open(location, &address.host);
     for name in other_names.iter().filter(|it| !it.is_empty()) {
         if opened.as_ref().is_err_and(is_wrong_name) {
-            opened = open(address, name);
+            opened = open(location, name);
         }
     }
     let mut stream = opened?;
@@ -158,17 +163,26 @@ fn log_in(location: &Location) -> io::Result<Stream> {
 }
 
 /// Opens a connection. With TLS, the server's certificate must have this name.
-fn open(address: &RedisAddress, name: &str) -> io::Result<Stream> {
-    let socket = dial(address)?;
+fn open(location: &Location, name: &str) -> io::Result<Stream> {
+    let socket = dial(location)?;
     socket.set_nodelay(true)?;
-    socket.set_read_timeout(Some(SILENCE_MAX))?;
     socket.set_write_timeout(Some(SILENCE_MAX))?;
-    let mut stream: Box<dyn BlockingStream> = match address.uses_tls {
+    // Redis does the handshake on the thread that runs its commands, so by default it may take as long.
+    let limit = location.timeout.unwrap_or(SILENCE_MAX);
+    socket.set_read_timeout(Some(limit))?;
+    let same_socket = socket.try_clone()?;
+    let mut stream: Box<dyn BlockingStream> = match location.address.uses_tls {
         true => connect_to_foreign_server(socket, name)?,
         false => Box::new(socket),
     };
     // This does the handshake.
-    stream.flush().map_err(explained)?;
+    stream.flush().map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => {
+            io::Error::other(DialDeadline::after(limit).missed(DialStep::Tls).why)
+        }
+        _ => error,
+    })?;
+    same_socket.set_read_timeout(Some(SILENCE_MAX))?;
     Ok(BufReader::with_capacity(64 << 10, stream))
 }
 
@@ -223,10 +237,16 @@ pub(super) fn info_fields(reply: &SourceReply) -> Option<BTreeMap<String, String
     reply.text().map(|it| String::from_utf8_lossy(it).lines().filter_map(field).collect())
 }
 
-fn dial(address: &RedisAddress) -> io::Result<TcpStream> {
+fn dial(location: &Location) -> io::Result<TcpStream> {
+    let limit = location.timeout.unwrap_or(CONNECT_TIMEOUT);
+    let deadline = DialDeadline::after(limit);
+    // The port follows the last colon, so an IPv6 address needs no brackets.
+    let endpoint = format!("{}:{}", location.address.host, location.address.port);
+    let addrs = rt::block_on(deadline.resolve(&endpoint)).map_err(|it| io::Error::other(it.why))?;
     let mut dialled = Err(io::Error::other("its name has no address"));
-    for candidate in (address.host.as_str(), address.port).to_socket_addrs()? {
-        dialled = dialled.or_else(|_| TcpStream::connect_timeout(&candidate, CONNECT_TIMEOUT));
+    for candidate in addrs {
+        dialled = dialled.or_else(|_| TcpStream::connect_timeout(&candidate, limit));
     }
-    dialled
+    // The kind decides whether the import reconnects.
+    dialled.map_err(|error| io::Error::new(error.kind(), deadline.error(DialStep::Tcp, &error).why))
 }

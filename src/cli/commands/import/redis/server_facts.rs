@@ -67,7 +67,11 @@ impl Server {
     /// Where a server is that this one has named. Both have the same login, and may share a certificate.
     fn beside(&self, host: String, port: u16) -> Location {
         let address = RedisAddress { host, port, ..self.location.address.clone() };
-        Location { address, other_names: vec![self.location.address.host.clone()] }
+        Location {
+            address,
+            other_names: vec![self.location.address.host.clone()],
+            timeout: self.location.timeout,
+        }
     }
 
     /// The databases that have keys; `None` if the server does not tell.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::time::Duration;
 
 use super::keys::{Found, KeyReader};
 use super::paging::PageMeasurer;
@@ -76,8 +77,9 @@ impl Source {
         address: &RedisAddress,
         bucket: Option<&str>,
         redis: RedisSettings,
+        timeout: Option<Duration>,
     ) -> Result<Self, CliError> {
-        let named = Location { address: address.clone(), other_names: Vec::new() };
+        let named = Location { address: address.clone(), other_names: Vec::new(), timeout };
         let mut servers = Vec::new();
         let mut measurers = Vec::new();
         let mut warnings = Vec::new();

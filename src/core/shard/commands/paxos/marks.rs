@@ -112,8 +112,9 @@ impl Coordinator<'_> {
             return;
         }
         self.state.next_sweep_of_marks = now + SWEEP_INTERVAL;
+        let left_after = LEFT_AFTER * self.core.config.timeout_factor;
         let is_left = |(slot, changed): &(&Slot, &Duration)| {
-            **changed + LEFT_AFTER <= now && !self.state.queues.contains_key(*slot)
+            **changed + left_after <= now && !self.state.queues.contains_key(*slot)
         };
         let left = self.core.marked.iter().filter(is_left).map(|(slot, _)| *slot);
         for slot in Vec::from_iter(left.take(SWEPT_SLOTS_MAX)) {
