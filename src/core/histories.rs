@@ -1,30 +1,51 @@
 //! How many random histories the tests run.
 //!
-//! With `RINGDOVE_TESTS=all`, which `.ci/soak` sets, the tests run every history and check that
-//! these covered all intended cases. `cargo test` and `.ci/run` run only the first few. Scripts,
-//! regression seeds and tests with real processes always run. Integration tests and the simulator
-//! include this file by its path.
+//! | `RINGDOVE_TESTS` | set by | random seeds |
+//! |---|---|---|
+//! | unset | `cargo test` | the first of each range, or one in 200 |
+//! | `more` | `.ci/run` | one in 20 |
+//! | `all` | `.ci/soak` | all, and the tests check that these covered all intended cases |
+//!
+//! Scripts, regression seeds and tests with real processes always run. Integration tests and the
+//! simulator include this file by its path.
+
+#![allow(dead_code, reason = "no test that includes this file needs all of it")]
 
 use std::ops::Range;
 
-/// A default test run uses one in this many histories.
-const PART: u64 = 20;
-
 /// Whether the tests run every history.
 pub(crate) fn all() -> bool {
-    std::env::var("RINGDOVE_TESTS").is_ok_and(|tests| tests == "all")
+    one_in() == 1
+}
+
+/// Whether the tests run more than the fewest histories.
+pub(crate) fn more() -> bool {
+    one_in() <= 20
+}
+
+/// One in this many histories is run.
+fn one_in() -> u64 {
+    match std::env::var("RINGDOVE_TESTS").unwrap_or_default().as_str() {
+        "" => 200,
+        "more" => 20,
+        "all" => 1,
+        other => panic!("RINGDOVE_TESTS is {other:?}; leave it out, or say `more` or `all`"),
+    }
 }
 
 /// The seeds to run: all of `seeds`, or only the first few.
-#[allow(dead_code, reason = "not every test that includes this file plays histories")]
 pub(crate) fn some_of(seeds: Range<u64>) -> Range<u64> {
     let count = seeds.end - seeds.start;
-    let played = if all() { count } else { count.div_ceil(PART).clamp(2.min(count), count) };
-    seeds.start..seeds.start + played
+    let fewest = if more() { 2 } else { 1 };
+    seeds.start..seeds.start + count.div_ceil(one_in()).max(fewest).min(count)
 }
 
 /// The stride through a long series of fault positions: 1 to try them all, or more to try a sample.
-#[allow(dead_code, reason = "not every test that includes this file has such a series")]
+/// It is a prime, so that it meets every position of a short cycle.
 pub(crate) fn step() -> usize {
-    if all() { 1 } else { 11 }
+    match one_in() {
+        1 => 1,
+        20 => 11,
+        _ => 37,
+    }
 }

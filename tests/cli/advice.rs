@@ -8,6 +8,7 @@ use clap::Parser;
 use data_encoding::BASE64;
 
 use super::process::{Ended, Peer, directory, ringdove, run};
+use crate::tools::environment;
 
 /// Runs a line in `sh`, in this directory and without any variable that would tell it where the
 /// node is.
@@ -15,7 +16,7 @@ pub fn in_shell(line: &str, dir: &Path, variables: &[(&str, &str)]) -> Ended {
     let binary = Path::new(env!("CARGO_BIN_EXE_ringdove")).parent().expect("its directory");
     let path = format!("{}:{}", binary.display(), std::env::var("PATH").expect("a PATH"));
     let mut shell = Command::new("sh");
-    shell.args(["-c", line]).current_dir(dir).env_clear().env("PATH", path);
+    shell.args(["-c", line]).current_dir(dir).env_clear().env("PATH", path).envs(environment());
     Ended::of(shell.envs(variables.iter().copied()).output().expect("a shell"))
 }
 

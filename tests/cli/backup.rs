@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::process::{Ended, PATIENCE, Peer, directory, ringdove, run};
+use super::process::{Ended, Peer, directory, ringdove, run};
+use crate::tools::TIMEOUT;
+use crate::tools::environment;
 
 #[test]
 fn a_backup_of_a_running_node_is_checked_and_restored() {
@@ -137,7 +139,7 @@ fn a_broken_last_batch_is_answered_with_salvage_and_counted_as_a_gap() {
 
 /// Tries until there is a result.
 fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         if let Some(result) = attempt() {
             return result;
@@ -328,7 +330,11 @@ fn doctor_names_unreadable_values_and_its_commands_let_the_rebalancing_end() {
         let script = format!("ringdove() {{ \"$0\" \"$@\"; }}; {command}");
         let mut shell = Command::new("sh");
         Ended::of(
-            shell.args(["-c", &script, env!("CARGO_BIN_EXE_ringdove")]).output().expect("it runs"),
+            shell
+                .args(["-c", &script, env!("CARGO_BIN_EXE_ringdove")])
+                .envs(environment())
+                .output()
+                .expect("it runs"),
         )
         .with(0);
     }

@@ -165,9 +165,7 @@ fn a_change_whose_leader_dies_is_unknown_and_its_repeat_waits_for_the_next_leade
     let error = Ended::of(command.wait_with_output().expect("it ends")).with(5).err;
     assert!(error.contains("may have changed") && error.contains("bucket list"), "{error}");
 
-    // On a slow machine the next leader may need longer than one command waits.
-    let repeats = std::iter::repeat_with(|| others[0].run(&set));
-    repeats.take(3).find(|ended| ended.code != 5).expect("it is decided").with(0);
+    others[0].run(&set).with(0);
     for peer in others {
         assert!(peer.run(&["bucket", "list"]).with(0).out.contains("carts"), "a majority has it");
     }

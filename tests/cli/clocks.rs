@@ -6,8 +6,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::history::{eventually, mark};
-use super::process::{PATIENCE, Peer, directory, ringdove, run};
+use super::process::{Peer, directory, ringdove, run};
 use super::tools::free_addr;
+use crate::tools::TIMEOUT;
 
 /// The library that `faketime` preloads. Under that wrapper, a kill would not reach the node.
 fn faketime_library() -> String {
@@ -74,7 +75,7 @@ fn one_wrong_clock_expires_nothing_early() {
             write(&wrong, &name);
             assert_alive(&right, &name);
         }
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while !right.typed("status -o json").out.contains("n0 expires nothing by its own clock") {
             assert!(Instant::now() < until, "the status does not name the wrong clock");
             std::thread::sleep(Duration::from_millis(100));

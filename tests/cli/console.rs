@@ -10,13 +10,15 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::process::{Ended, PATIENCE, Peer, directory, ringdove, run};
+use super::process::{Ended, Peer, directory, ringdove, run};
 use super::tools::{installed, output_of};
+use crate::tools::TIMEOUT;
+use crate::tools::environment;
 
 /// Sends a request with these further lines in its head, and returns the whole response.
 fn send(addr: &str, request: &str, headers: &str, body: &str) -> String {
     let mut stream = TcpStream::connect(addr).expect("it listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
     let host = if headers.starts_with("host:") { "" } else { "host: localhost\r\n" };
     let head = format!("{host}{headers}content-length: {}\r\nconnection: close\r\n", body.len());
     stream.write_all(format!("{request} HTTP/1.1\r\n{head}\r\n{body}").as_bytes()).expect("sent");
@@ -42,20 +44,12 @@ impl Proxy {
         command
             .args(["--listen", "127.0.0.1:0", "-o", "json"])
             .stderr(std::process::Stdio::piped());
-        let mut attempts = 1..=5;
-        let (child, line) = loop {
-            let mut child = command.spawn().expect("it runs");
-            let mut line = String::new();
-            let out = child.stdout.as_mut().expect("piped");
-            BufReader::new(out).read_line(&mut line).expect("a line");
-            if !line.is_empty() {
-                break (child, line);
-            }
-            let said = child.wait_with_output().expect("it has ended").stderr;
-            let said = String::from_utf8_lossy(&said);
-            // A command gives a handshake three seconds, which a busy machine can exceed.
-            assert!(said.contains("no answer within") && attempts.next().is_some(), "{said}");
-        };
+        let mut child = command.spawn().expect("it runs");
+        let mut line = String::new();
+        BufReader::new(child.stdout.as_mut().expect("piped")).read_line(&mut line).expect("a line");
+        if line.is_empty() {
+            panic!("{:?}", child.wait_with_output());
+        }
         let mut proxy = Proxy(child, String::new());
         let printed: Value = serde_json::from_str(&line).expect("it prints its address");
         proxy.1 =
@@ -174,7 +168,7 @@ fn the_proxy_passes_on_conditions_and_streams_and_ends_abandoned_waits() {
 
     let open = |target: &str, headers: &str| {
         let mut stream = TcpStream::connect(&proxy.1).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         write!(stream, "GET {target} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n").expect("sent");
         BufReader::new(stream).lines().map(|line| line.expect("a line"))
     };
@@ -266,7 +260,7 @@ fn run_in_browser(tests: &str) {
     let mut node = Command::new("node");
     node.arg(format!("{}/tests/console/{tests}", env!("CARGO_MANIFEST_DIR")));
     node.env("NODE_PATH", installed("node/node_modules"));
-    output_of(node.env("RINGDOVE", env!("CARGO_BIN_EXE_ringdove")));
+    output_of(node.env("RINGDOVE", env!("CARGO_BIN_EXE_ringdove")).envs(environment()));
 }
 
 #[test]

@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ringdove::client::{Answer, Client, ClientOptions, Key, Level, Question};
+use ringdove::client::{Answer, Client, Key, Level, Question};
 use ringdove::rt;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::process::{Ended, Peer, directory, ringdove, run};
 use super::tools::free_addr;
+use crate::tools::client_options;
 
 /// Nodes that are named after their zones and their order: `east0`, `east1`, `west2`.
 struct Cluster {
@@ -72,16 +73,7 @@ impl Cluster {
         rt::block_on(async {
             let client = connect(&self.peers[0].addr).await;
             for key in keys {
-                // On a busy machine a member can be out of reach for a moment.
-                let mut read = client.get(key).level(Level::All).await;
-                for _ in 0..600 {
-                    if !read.as_ref().is_err_and(|error| error.retryable()) {
-                        break;
-                    }
-                    rt::sleep(Duration::from_millis(100)).await;
-                    read = client.get(key).level(Level::All).await;
-                }
-                let got = read.expect("a read");
+                let got = client.get(key).level(Level::All).await.expect("a read");
                 let values = Vec::from_iter(got.values.iter().map(|(_, value)| &value.bytes[..]));
                 assert_eq!(values, [key.key()], "{key:?}");
             }
@@ -100,7 +92,7 @@ impl Cluster {
 }
 
 async fn connect(addr: &str) -> Client {
-    Client::connect(&[addr], ClientOptions::default()).await.expect("a connection")
+    Client::connect(&[addr], client_options()).await.expect("a connection")
 }
 
 /// How many keys are written before [`Writer::start`] returns.

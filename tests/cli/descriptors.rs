@@ -4,22 +4,25 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
-use ringdove::client::{Client, ClientError, ClientOptions};
+use ringdove::client::{Client, ClientError};
 use ringdove::key::Key;
 use ringdove::rt;
 
 use super::process::{Peer, directory};
+use crate::tools::client_options;
+use crate::tools::environment;
 
 #[test]
 fn clients_leave_a_node_with_few_descriptors_what_its_log_needs() {
     let dir = directory();
     let mut few = Command::new("sh");
-    few.args(["-c", "ulimit -n 100 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_ringdove")]);
+    few.args(["-c", "ulimit -n 100 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_ringdove")])
+        .envs(environment());
     few.args(["start", "--listen", "127.0.0.1:0", "--data"]).arg(dir.path().join("node"));
     few.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     let peer = Peer::run_by(few);
     peer.says("serving cluster ");
-    let connect = || rt::block_on(Client::connect(&[&peer.addr], ClientOptions::default()));
+    let connect = || rt::block_on(Client::connect(&[&peer.addr], client_options()));
     let key = Key::new("default", b"k").expect("a key");
     let mut clients = Vec::new();
     let refused = loop {

@@ -10,9 +10,11 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::process::{PATIENCE, Peer};
+use super::process::Peer;
 use super::stable::Three;
 use super::tools::installed;
+use crate::tools::TIMEOUT;
+use crate::tools::real_deadlines;
 
 /// A client program, which is ended when this is dropped.
 struct Program(Child);
@@ -52,7 +54,7 @@ fn primary_at(peer: &Peer) -> Option<String> {
 
 /// The index of the primary, once all nodes agree on it.
 fn primary(three: &Three) -> usize {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let named = [0, 1, 2].map(|node| primary_at(three.at(node)));
         let is_named =
@@ -88,11 +90,13 @@ fn clients_survive(fault: &str, cause: fn(&mut Three, usize)) {
 #[test]
 #[ignore = "needs Python with redis-py, and Node.js with ioredis"]
 fn redis_clients_go_on_when_their_node_is_killed() {
+    let _real = real_deadlines();
     clients_survive("killed", |three, node| drop(three.peers[node].take()));
 }
 
 #[test]
 #[ignore = "needs Python with redis-py, and Node.js with ioredis"]
 fn redis_clients_go_on_when_their_node_is_frozen() {
+    let _real = real_deadlines();
     clients_survive("frozen", |three, node| three.at(node).freeze());
 }

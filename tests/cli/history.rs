@@ -8,10 +8,11 @@ use serde_json::{Value, json};
 use super::process::{Ended, Peer, directory, ringdove, run};
 use super::silent::redis_replies;
 use super::stable::Three;
+use crate::tools::TIMEOUT;
 
 /// Repeats a command until it ends as wanted.
 pub fn eventually(peer: &Peer, line: &str, is_done: impl Fn(&Ended) -> bool) -> Ended {
-    let deadline = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let ended = peer.typed(line);
         if is_done(&ended) {
@@ -425,6 +426,7 @@ fn a_version_from_before_a_gap_in_the_history_is_no_ancestor() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn a_revert_in_a_serial_bucket_takes_any_number_of_versions_and_passes_a_key_that_is_too_large() {
     let dir = directory();
     let peer = Peer::start(dir.path());

@@ -268,6 +268,7 @@ fn many_keys_are_deleted_by_lines_or_by_their_beginning() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn many_keys_are_deleted_together_and_no_others() {
     let dir = directory();
     let peer = Peer::start(dir.path());

@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-use super::process::{Ended, PATIENCE, Peer, Running, directory, ringdove};
+use super::process::{Ended, Peer, Running, directory, ringdove};
 use super::stable::Three;
+use crate::tools::TIMEOUT;
 
 /// Prints its process ID, that of a descendant in another session, and that of the watchdog. Both
 /// of its processes outlive SIGTERM.
@@ -66,7 +67,7 @@ fn runs(process: &Pid) -> bool {
 }
 
 pub(super) fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !is_so() {
         assert!(Instant::now() < until, "never: {what}");
         std::thread::sleep(Duration::from_millis(20));

@@ -3,12 +3,13 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
-use ringdove::client::{Client, ClientOptions, Key};
+use ringdove::client::{Client, Key};
 use serde_json::json;
 
 use super::played::Port;
 use super::process::{Ended, Peer, directory, fed, ringdove, run};
 use super::stable::Three;
+use crate::tools::client_options;
 
 fn fence_of(acquired: Ended) -> u64 {
     acquired.with(0).out.strip_suffix('\n').and_then(|it| it.parse().ok()).expect("only a number")
@@ -67,7 +68,7 @@ fn other_values_are_left_alone_and_odd_names_stay_text() {
     let name = b"\xff\x1b[2J";
     ringdove::rt::block_on(async {
         let endpoints = [peer.addr.clone()];
-        let client = Client::connect(&endpoints, ClientOptions::default()).await.expect("a node");
+        let client = Client::connect(&endpoints, client_options()).await.expect("a node");
         let lease = client.lease(&Key::new("default", name).expect("a key"));
         let request = lease.acquire(std::time::Duration::from_secs(3_600)).holder("a\n\x1b[2J");
         assert!(request.await.expect("an answer").acquired().is_some());

@@ -2,11 +2,12 @@
 
 use std::fs::File;
 
-use ringdove::client::{Client, ClientOptions};
+use ringdove::client::Client;
 use ringdove::key::Key;
 use ringdove::rt;
 
 use super::process::{Peer, directory, ringdove};
+use crate::tools::client_options;
 
 /// What a node logs from its start to its stop.
 fn log_with(filter: &str) -> String {
@@ -49,7 +50,7 @@ fn a_node_warns_of_a_key_with_17_33_and_65_siblings() {
     start.arg(home.path().join("data")).stderr(File::create(&log).expect("a log"));
     let node = Peer::run_by(start);
     node.says("serving cluster ");
-    let connect = rt::block_on(Client::connect(&[&node.addr], ClientOptions::default()));
+    let connect = rt::block_on(Client::connect(&[&node.addr], client_options()));
     let client = connect.expect("a client");
     let key = Key::new("default", b"cart").expect("a key");
     for sibling in 1..=128 {

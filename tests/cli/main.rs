@@ -11,6 +11,8 @@ mod bucket;
 mod changes;
 mod clocks;
 mod conditions;
+#[cfg(target_os = "linux")]
+mod connecting;
 mod console;
 mod copies;
 mod data_types;

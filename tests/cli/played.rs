@@ -10,7 +10,7 @@ use ringdove::wire::{
     self, Failure, FailureCode, Frame, Greeting, Message, Outcome, PutReply, Welcome,
 };
 
-use super::process::PATIENCE;
+use crate::tools::TIMEOUT;
 
 /// A listening port that a command can connect to.
 pub struct Port(TcpListener);
@@ -32,7 +32,7 @@ impl Port {
     /// Accepts the connection of the next command as a node of this protocol.
     pub fn accept_speaking(&self, protocol: u16) -> Played {
         let (stream, _) = self.0.accept().expect("a command dials");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         let mut played = Played { stream, read: BytesMut::new() };
         played.frame().expect("a hello");
         let welcome = Welcome {

@@ -4,17 +4,15 @@
 //! handle is dropped.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
-use std::time::Duration;
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// The timeout of every wait.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+use crate::tools::{TIMEOUT, environment, output_of};
 
 pub fn ringdove(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringdove"));
@@ -22,7 +20,7 @@ pub fn ringdove(args: &[&str]) -> Command {
         command.env_remove(name);
     }
     // Even a node that fails to start would leave its restore-detection file in /dev/shm.
-    command.env("RINGDOVE_PAGES", env!("CARGO_TARGET_TMPDIR"));
+    command.env("RINGDOVE_PAGES", env!("CARGO_TARGET_TMPDIR")).envs(environment());
     command.args(args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
@@ -60,30 +58,11 @@ impl Ended {
     }
 }
 
-/// Repeats a command with credentials whose TLS handshake took more than its three seconds, as it can
-/// on a busy machine. Nothing was sent then.
-fn with_patience(args: &[&str], attempt: impl Fn() -> Ended) -> Ended {
-    let has_credentials = args.iter().any(|it| ["--secret-file", "--token-file"].contains(it));
-    for _ in 0..3 {
-        let ended = attempt();
-        let is_late =
-            ended.err.contains("no answer within 3s") && ended.err.contains("nothing was sent");
-        if !(has_credentials && is_late) {
-            return ended;
-        }
-    }
-    attempt()
-}
-
 pub fn run(args: &[&str]) -> Ended {
-    with_patience(args, || Ended::of(ringdove(args).output().expect("it runs")))
+    Ended::of(ringdove(args).output().expect("it runs"))
 }
 
 pub fn fed(args: &[&str], input: &[u8]) -> Ended {
-    with_patience(args, || fed_once(args, input))
-}
-
-fn fed_once(args: &[&str], input: &[u8]) -> Ended {
     let mut child = ringdove(args).stdin(Stdio::piped()).spawn().expect("it runs");
     let mut stdin = child.stdin.take().expect("piped");
     let input = input.to_vec();
@@ -131,13 +110,13 @@ impl Running {
 
     /// Waits for the next line of standard output.
     pub fn line(&self) -> String {
-        let line = self.out.recv_timeout(PATIENCE);
+        let line = self.out.recv_timeout(TIMEOUT);
         line.unwrap_or_else(|error| panic!("{error}: {:?}", Vec::from_iter(self.err.try_iter())))
     }
 
     /// Waits for a line of standard error that contains `part`.
     pub fn notes(&self, part: &str) {
-        let next = || self.err.recv_timeout(PATIENCE).unwrap_or_else(|it| panic!("{part}: {it}"));
+        let next = || self.err.recv_timeout(TIMEOUT).unwrap_or_else(|it| panic!("{part}: {it}"));
         while !next().contains(part) {}
     }
 
@@ -146,7 +125,7 @@ impl Running {
         let rest = |lines: &Receiver<String>| {
             let mut text = String::new();
             loop {
-                match lines.recv_timeout(PATIENCE) {
+                match lines.recv_timeout(TIMEOUT) {
                     Ok(line) => text += &format!("{line}\n"),
                     Err(RecvTimeoutError::Disconnected) => return text,
                     Err(RecvTimeoutError::Timeout) => panic!("it does not end: {text}"),
@@ -207,7 +186,7 @@ impl Peer {
     /// Waits for a line of the node's output that begins with `front`.
     pub fn says(&self, front: &str) -> String {
         loop {
-            let line = self.lines.recv_timeout(PATIENCE);
+            let line = self.lines.recv_timeout(TIMEOUT);
             let line = line.unwrap_or_else(|error| panic!("it never said {front:?}: {error}"));
             if line.starts_with(front) {
                 return line;
@@ -259,4 +238,12 @@ impl Drop for Peer {
 
 pub fn directory() -> TempDir {
     tempfile::tempdir().expect("a temporary directory")
+}
+
+/// Builds the library `programs/NAME.c` in a directory, for `LD_PRELOAD`.
+pub fn preloaded(name: &str, dir: &Path) -> PathBuf {
+    let source = format!("{}/tests/cli/programs/{name}.c", env!("CARGO_MANIFEST_DIR"));
+    let library = dir.join(format!("{name}.so"));
+    output_of(Command::new("cc").args(["-shared", "-fPIC", &source, "-o"]).arg(&library));
+    library
 }

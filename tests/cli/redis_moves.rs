@@ -8,11 +8,12 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::process::{Ended, PATIENCE, Peer, directory, ringdove, run};
+use super::process::{Ended, Peer, directory, ringdove, run};
 use super::tools::{free_addr, output_of};
+use crate::tools::TIMEOUT;
 
 fn eventually(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < deadline, "never: {what}");
         std::thread::sleep(Duration::from_millis(20));
@@ -548,7 +549,7 @@ fn an_import_follows_the_mapped_databases() {
     source.ask("RPUSH jobs a b\nSELECT 1\nSET k v\nSADD tags a\n");
     peer.run(&["bucket", "set", "db1", "--events", "EA"]).with(0);
     let mut subscriber = TcpStream::connect(&peer.addr).expect("the node listens");
-    subscriber.set_read_timeout(Some(PATIENCE)).expect("the socket is open");
+    subscriber.set_read_timeout(Some(TIMEOUT)).expect("the socket is open");
     subscriber.write_all(b"PSUBSCRIBE __key*\r\n").expect("the node reads");
     subscriber.read_exact(&mut [0]).expect("the node confirms");
     peer.run(&["bucket", "map", "0", "serial:apps"]).with(0);

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use ringdove::security::{Secrets, Token, number_text};
 
-use super::process::{Ended, PATIENCE, Peer, directory, ringdove, run};
+use super::process::{Ended, Peer, directory, ringdove, run};
+use crate::tools::TIMEOUT;
 
 /// Runs a command with its output redirected to a file, as `>` does.
 fn into_file(args: &[&str], path: &Path) -> String {
@@ -88,7 +89,7 @@ fn three_nodes_with_one_file_are_safe_and_write_no_secret_down() {
         assert!(told.contains("in no cluster yet") && told.contains("--secret-file"), "{told}");
     }
     let log = || std::fs::read_to_string(at("nodes/ann.log")).expect("a log");
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !log().contains("127.0.0.1 has another secret than this node, or none") {
         assert!(Instant::now() < end, "the member names no stranger");
         std::thread::sleep(Duration::from_millis(100));
@@ -252,7 +253,7 @@ fn no_error_repeats_a_secret_or_token_that_was_typed_in_the_wrong_place() {
     let peer = Peer::run_by(start);
     peer.says("seeds are rds1_…");
     let logged = || std::fs::read_to_string(&log).expect("a log");
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !logged().contains("seed rds1_…") {
         assert!(Instant::now() < end, "{}", logged());
         std::thread::sleep(Duration::from_millis(100));

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::process::{Peer, directory, run};
 use super::tools::{free_addr, output_of};
 use super::upgrades::until_shown;
+use crate::tools::environment;
 
 /// Starts a node whose data directory has its name.
 fn start(home: &Path, name: &str, listen: SocketAddr, flags: &[&str]) -> Peer {
@@ -181,7 +182,9 @@ fn the_commands_of_doctor_merge_two_clusters_of_several_nodes() {
     let quoted = advice["next"].as_str().expect("a remedy").split('`');
     for command in quoted.filter_map(|it| it.strip_prefix("ringdove ")) {
         let command = format!("{} {command}", env!("CARGO_BIN_EXE_ringdove"));
-        output_of(Command::new("sh").args(["-c", &command]).current_dir(home.path()));
+        output_of(
+            Command::new("sh").args(["-c", &command]).envs(environment()).current_dir(home.path()),
+        );
     }
     drop((c, d));
     let joined = [2, 3].map(|place| {

@@ -6,14 +6,17 @@ use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, ClientError, ClientOptions};
+use ringdove::client::{Client, ClientError};
 use ringdove::key::Key;
 use ringdove::rt;
 use serde_json::Value;
 
-use super::process::{Ended, PATIENCE, Peer, directory, ringdove, run};
+use super::process::{Ended, Peer, directory, ringdove, run};
 use super::stable::Three;
 use super::tools::free_addr;
+use crate::tools::TIMEOUT;
+use crate::tools::client_options;
+use crate::tools::real_deadlines;
 
 fn key(number: u32) -> Key {
     Key::new("default", format!("k{number}").as_bytes()).expect("a key")
@@ -21,10 +24,11 @@ fn key(number: u32) -> Key {
 
 #[test]
 fn all_writes_but_the_first_get_past_a_stopped_node() {
+    let _real = real_deadlines();
     let three = Three::start();
     let endpoints: Vec<String> = (0..3).map(|peer| three.at(peer).addr.clone()).collect();
     rt::block_on(async {
-        let connect = || Client::connect(&endpoints, ClientOptions::default());
+        let connect = || Client::connect(&endpoints, client_options());
         let client = connect().await.expect("let in");
         let reader = connect().await.expect("let in");
         client.put(&key(0), "before").await.expect("all three run");
@@ -43,15 +47,16 @@ fn all_writes_but_the_first_get_past_a_stopped_node() {
 
 #[test]
 fn no_write_is_unknown_after_a_node_has_stopped_while_the_client_was_idle() {
+    let _real = real_deadlines();
     let three = Three::start();
     let endpoints: Vec<String> = (0..3).map(|peer| three.at(peer).addr.clone()).collect();
     rt::block_on(async {
-        let client = Client::connect(&endpoints, ClientOptions::default()).await.expect("let in");
+        let client = Client::connect(&endpoints, client_options()).await.expect("let in");
         client.put(&key(0), "before").await.expect("all three run");
         let name = client.node().expect("connected").name;
         let used = ["ann", "bob", "cyd"].iter().position(|it| *it == name).expect("one of three");
         three.at(used).freeze();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while client.node().is_some() {
             assert!(Instant::now() < deadline, "the client does not notice");
             rt::sleep(Duration::from_millis(20)).await;
@@ -82,6 +87,7 @@ pub fn redis_replies(peer: &Peer, commands: impl Iterator<Item = String>) -> Vec
 
 #[test]
 fn a_frozen_coordinator_is_replaced_and_drops_its_requests_when_it_thaws() {
+    let _real = real_deadlines();
     let three = Three::start();
     let increments = || (0..60).map(|key| format!("INCR k{key}"));
     assert_eq!(redis_replies(three.at(1), increments()), [":1"; 60]);
@@ -104,6 +110,7 @@ fn a_frozen_coordinator_is_replaced_and_drops_its_requests_when_it_thaws() {
 
 #[test]
 fn a_thawed_coordinator_drops_requests_that_did_not_fit_into_its_socket() {
+    let _real = real_deadlines();
     let three = Three::start();
     let keys = Vec::from_iter((0..120).map(|key| format!("k{key}")));
     let set_all = |value: &str| {
@@ -127,6 +134,7 @@ fn a_thawed_coordinator_drops_requests_that_did_not_fit_into_its_socket() {
 
 #[test]
 fn commands_get_past_a_node_that_stops_while_they_run() {
+    let _real = real_deadlines();
     let three = Three::start();
     let endpoints = [0, 1, 2].map(|peer| three.at(peer).addr.as_str()).join(",");
     let args = ["put", "--lines", "-", "--in-flight", "1", "-o", "json", "--endpoint", &endpoints];
@@ -154,6 +162,7 @@ fn commands_get_past_a_node_that_stops_while_they_run() {
 
 #[test]
 fn a_load_gets_past_a_replica_that_stops_while_it_runs() {
+    let _real = real_deadlines();
     let (dir, addrs) = (directory(), [(); 5].map(|()| free_addr().to_string()));
     let seeds = addrs.join(",");
     let peers = addrs.each_ref().map(|addr| {

@@ -4,22 +4,14 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::process::{Peer, directory, ringdove, run};
+use super::process::{Peer, directory, preloaded, ringdove, run};
 use super::stable::Three;
-use super::tools::{free_addr, output_of};
+use super::tools::free_addr;
 use super::upgrades::{metrics, until_shown};
-
-/// Builds a library whose fsyncs wait for as long as the file `HANG_FILE` exists, and are listed in `FSYNC_LOG`.
-fn hanging_fsync(dir: &Path) -> PathBuf {
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/programs/hanging_fsync.c");
-    let library = dir.join("hanging_fsync.so");
-    output_of(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library));
-    library
-}
+use crate::tools::real_deadlines;
 
 /// Sends inline Redis commands whose replies have one line each, and returns those.
 fn redis(addr: &str, commands: &[String]) -> Vec<String> {
@@ -38,6 +30,7 @@ fn readiness(peer: &Peer) -> String {
 #[cfg(target_os = "linux")]
 #[test]
 fn an_idle_disk_that_hangs_is_named_and_avoided_until_it_works_again() {
+    let _real = real_deadlines();
     let dir = directory();
     let hang_file = dir.path().join("hang");
     let addrs = [(); 3].map(|()| free_addr().to_string());
@@ -48,7 +41,9 @@ fn an_idle_disk_that_hangs_is_named_and_avoided_until_it_works_again() {
             ringdove(&["start", "--name", &name, "--listen", &addrs[node], "--seeds", &all]);
         command.arg("--data").arg(dir.path().join(name));
         if node == 0 {
-            command.env("LD_PRELOAD", hanging_fsync(dir.path())).env("HANG_FILE", &hang_file);
+            command
+                .env("LD_PRELOAD", preloaded("hanging_fsync", dir.path()))
+                .env("HANG_FILE", &hang_file);
         }
         Peer::run_by(command)
     };
@@ -92,7 +87,7 @@ fn a_start_fsyncs_the_directories_that_it_finds() {
     assert_eq!(Peer::run_by(command()).stop(), 0);
 
     let mut logged = command();
-    logged.env("LD_PRELOAD", hanging_fsync(&parent)).env("FSYNC_LOG", &fsync_log);
+    logged.env("LD_PRELOAD", preloaded("hanging_fsync", &parent)).env("FSYNC_LOG", &fsync_log);
     let _peer = Peer::run_by(logged);
     let synced = fs::read_to_string(fsync_log).expect("it has fsynced");
     for needed in [data.join("shard-0"), data.join("shard-1"), data, parent] {

@@ -109,6 +109,7 @@ fn an_import_names_a_list_of_which_a_line_is_missing() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn an_export_of_a_list_of_several_pages_is_exact_or_fails() {
     const ELEMENTS: usize = 100;
     let dir = directory();

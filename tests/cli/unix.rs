@@ -10,6 +10,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use super::lease_run::{lease_run, wait_until};
 use super::process::{Peer, Running, directory, ringdove};
 use super::tools::free_addr;
+use crate::tools::environment;
 
 /// Reports each SIGUSR1, and ends at SIGUSR2.
 const REPORTER: &str = r#"
@@ -20,7 +21,7 @@ const REPORTER: &str = r#"
 fn wrapped(wrapper: &[&str], line: &str) -> Command {
     let mut command = Command::new(wrapper[0]);
     command.args(&wrapper[1..]).arg(env!("CARGO_BIN_EXE_ringdove")).args(line.split(' '));
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.envs(environment()).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
 

@@ -6,10 +6,12 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use ringdove::server::{Node, NodeConfig, NodeOptions};
+use ringdove::server::{Node, NodeConfig};
 
-use super::process::{PATIENCE, Peer, directory, run};
+use super::process::{Peer, directory, run};
 use super::tools::{free_addr, output_of};
+use crate::tools::TIMEOUT;
+use crate::tools::node_options;
 
 pub fn metrics(peer: &Peer) -> String {
     let mut stream = TcpStream::connect(&peer.addr).expect("it listens");
@@ -23,7 +25,7 @@ pub fn metrics(peer: &Peer) -> String {
 
 /// Waits until `read` returns a text that has `part` in it.
 pub fn until_shown(part: &str, read: impl Fn() -> String) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     loop {
         let text = read();
         if text.contains(part) {
@@ -137,7 +139,7 @@ fn a_node_follows_its_advertised_name() {
     let advertise = Some(([127, 0, 0, 2], listen.port()).into());
     let pages = Some(pages.path().to_owned());
     let config = NodeConfig { listen, advertise, pages, ..NodeConfig::new(dir.path()) };
-    let mut options = NodeOptions::default();
+    let mut options = node_options();
     options.advertised_name = Some(format!("localhost:{}", listen.port()));
     let node = Node::start_with(config, options).expect("it starts");
     let endpoint = listen.to_string();

@@ -17,16 +17,9 @@ const finished = new WeakSet();
 /** A directory of its own, and functions that run `ringdove` there: until it ends, or until it prints its address. */
 function workspace(t) {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'ringdove-console-'));
-  const env = { PATH: process.env.PATH, RINGDOVE_PAGES: directory, TMPDIR: directory };
-  const run = (args, input, attempts = 5) => {
-    try {
-      return execFileSync(process.env.RINGDOVE, args, { env, input, stdio: 'pipe', maxBuffer: 64 << 20 });
-    } catch (error) {
-      // A command gives a handshake three seconds, which a busy machine can exceed.
-      if (attempts === 1 || !/no answer within.*nothing was sent/s.test(error.message)) throw error;
-      return run(args, input, attempts - 1);
-    }
-  };
+  const { PATH, RINGDOVE_TIMEOUT_FACTOR } = process.env;
+  const env = { PATH, RINGDOVE_TIMEOUT_FACTOR, RINGDOVE_PAGES: directory, TMPDIR: directory };
+  const run = (args, input) => execFileSync(process.env.RINGDOVE, args, { env, input, stdio: 'pipe', maxBuffer: 64 << 20 });
   const running = [];
   t.after(async () => {
     finished.add(t);

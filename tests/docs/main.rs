@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use tools::{free_addr, output_of};
+use tools::{environment, free_addr, output_of, ringdove_command};
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -40,6 +40,7 @@ fn story(script: &str) -> String {
     command
         .arg(root().join("tools").join(script))
         .env("RINGDOVE", env!("CARGO_BIN_EXE_ringdove"))
+        .envs(environment())
         .env("PORTS", free_ports(3).iter().map(u16::to_string).collect::<Vec<_>>().join(" "))
         .stdin(Stdio::null());
     output_of(&mut command)
@@ -171,7 +172,7 @@ fn the_page_has_the_keys_of_the_configuration_file_and_no_others() {
     for (section, lines) in [("", node), ("[limits]\n", limits)] {
         let file = home.path().join("unknown.toml");
         std::fs::write(&file, format!("{section}no-such-key = 1\n")).expect("written");
-        let mut start = Command::new(env!("CARGO_BIN_EXE_ringdove"));
+        let mut start = ringdove_command();
         let output = start.arg("start").arg("--config").arg(&file).output().expect("it ends");
         let told = String::from_utf8_lossy(&output.stderr).into_owned();
         let known = told.split_once("expected one of ").expect("it names its keys").1;
@@ -191,7 +192,7 @@ fn the_page_has_the_keys_of_the_configuration_file_and_no_others() {
 
 #[test]
 fn the_tour_and_the_examples_run_to_their_ends() {
-    output_of(Command::new(env!("CARGO_BIN_EXE_ringdove")).args(["demo", "--tour"]));
+    output_of(ringdove_command().args(["demo", "--tour"]));
     assert!(example("embedded").contains("hello from inside"));
     sold(&example("cart"));
     let leader = example("leader");

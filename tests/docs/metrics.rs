@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use super::{free_addr, output_of, root};
+use crate::tools::ringdove_command;
 
 /// A node that is killed when the test ends.
 struct Node(Child);
@@ -22,11 +23,10 @@ impl Drop for Node {
 fn scrape() -> String {
     let home = tempfile::tempdir().expect("a directory");
     let addr = free_addr().to_string();
-    let ringdove = || Command::new(env!("CARGO_BIN_EXE_ringdove"));
-    let mut start = ringdove();
+    let mut start = ringdove_command();
     start.args(["start", "--listen", &addr, "--pages"]).arg(home.path()).current_dir(home.path());
     let _node = Node(start.stdout(Stdio::null()).spawn().expect("the node starts"));
-    output_of(ringdove().args(["status", "--wait", "1m", "--endpoint", &addr]));
+    output_of(ringdove_command().args(["status", "--wait", "1m", "--endpoint", &addr]));
     let mut stream = TcpStream::connect(&addr).expect("the node listens");
     stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a timeout");
     let request = format!("GET /metrics HTTP/1.1\r\nhost: {addr}\r\nconnection: close\r\n\r\n");

@@ -19,6 +19,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use super::{free_ports, output_of, root};
+use crate::tools::environment;
 
 /// The accepted reasons for not running a block. All other blocks of a page run.
 const NOT_RUN: [&str; 7] = [
@@ -142,10 +143,7 @@ impl Script {
         for (number, (line, expected)) in self.expected.iter().enumerate() {
             let (_, told) = printed.split_once(&format!("@@{number}\n")).expect("it was reached");
             let told = told.split("\n@@").next().unwrap_or_default();
-            // On a busy machine a member can be too slow for `explain`, which then qualifies its
-            // verdict. The verdict itself must still be that of the page.
-            let unqualified = told.replace(" on the members that answered.", ".");
-            let mut rest = unqualified.lines().map(str::trim_end);
+            let mut rest = told.lines().map(str::trim_end);
             for said in expected.iter().map(|line| line.trim_end()).filter(|line| !line.is_empty())
             {
                 let found = match said.split_once('…') {
@@ -195,6 +193,7 @@ pub fn play(name: &str, needs: &str) {
         .env("RINGDOVE_LISTEN", format!("127.0.0.1:{}", ports[0]))
         .env("RINGDOVE_ENDPOINT", format!("127.0.0.1:{}", ports[0]))
         .env("RINGDOVE_PAGES", &here)
+        .envs(environment())
         .current_dir(home.path())
         .stdin(Stdio::null());
     let printed = output_of(&mut shell);

@@ -40,10 +40,8 @@ impl Cluster {
 /// Overwrites a value through a node.
 fn overwrite(cluster: &Cluster, node: usize, value: &str) {
     let client = cluster.client(node);
-    eventually("a put succeeds", || {
-        let put = client.put(&key("k"), value.to_owned()).level(Level::All);
-        rt::block_on(put.send()).map_err(|error| error.to_string())
-    });
+    let put = client.put(&key("k"), value.to_owned()).level(Level::All);
+    rt::block_on(put.send()).unwrap();
 }
 
 #[test]

@@ -7,13 +7,15 @@ use std::time::Duration;
 
 use ringdove::control::ControlState;
 use ringdove::rt;
-use ringdove::server::{
-    Node, NodeConfig, NodeOptions, StartError, back_up, restore, restore_detached, verify,
-};
+use ringdove::server::{NodeConfig, StartError, back_up, restore, restore_detached, verify};
 use ringdove::storage::MetaFiles;
 use ringdove::wire::Level;
 
 use super::{Cluster, eventually, free_addr, get, key, put, values};
+use crate::start_node;
+use crate::start_node_with;
+use crate::tools::node_options;
+use crate::try_start;
 
 impl Cluster {
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -91,7 +93,7 @@ fn a_node_restored_while_the_others_run_loses_nothing_and_brings_nothing_back() 
     fs::create_dir(&elsewhere).unwrap();
     let start = |cluster: &mut Cluster| {
         let config = || NodeConfig { pages: Some(elsewhere.clone()), ..cluster.config(1) };
-        let node = eventually("it starts", || Node::start(config()).map_err(|e| e.to_string()));
+        let node = start_node(config());
         cluster.nodes[1] = Some(node);
         cluster.wait_for(1, |status| status.waiting.is_empty() && status.members == 3);
         cluster.wait_until_whole();
@@ -183,7 +185,7 @@ fn a_restore_that_did_not_finish_is_no_data_directory() {
     let note = cluster.path("n0/node.note");
     let last = fs::read(&note).unwrap();
     fs::remove_file(&note).unwrap();
-    let refused = Node::start(cluster.config(0)).unwrap_err();
+    let refused = try_start(cluster.config(0)).unwrap_err();
     assert!(matches!(refused, StartError::Notes { .. }), "{refused:?}");
     assert!(refused.to_string().contains("restore that did not finish"), "{refused}");
     fs::write(&note, last).unwrap();
@@ -201,7 +203,7 @@ fn a_restored_trial_leaves_its_predecessor_alone_until_it_is_told_to_join() {
     let id = cluster.id(0);
     cluster.nodes[0].take().unwrap().stop();
     let config = cluster.beside("trial");
-    let trial = Node::start(config.clone()).unwrap();
+    let trial = start_node(config.clone());
     cluster.wait_for(3, |status| status.waiting.contains("once n0 has been down"));
     cluster.start_node(0);
     assert_eq!(cluster.id(0), id, "the trial did not touch its restore-detection file");
@@ -210,10 +212,9 @@ fn a_restored_trial_leaves_its_predecessor_alone_until_it_is_told_to_join() {
     cluster.is_untouched();
 
     trial.stop();
-    let mut options = NodeOptions::default();
+    let mut options = node_options();
     options.rejoin = true;
-    let start = || Node::start_with(config.clone(), options.clone()).map_err(|why| why.to_string());
-    let _trial = eventually("it starts", start);
+    let _trial = start_node_with(&config, &options);
     cluster.wait_for(0, |status| status.members == 4);
 }
 
@@ -231,7 +232,7 @@ fn a_plain_copy_does_not_take_the_place_of_its_running_original() {
         if cut_off {
             cluster.links.cut(config.listen, cluster.addrs[0]);
         }
-        let copy = Node::start(config).unwrap();
+        let copy = start_node(config);
         assert_ne!(copy.id(), cluster.id(0));
         cluster.wait_for(3, |status| status.waiting.contains("has seen n0 running"));
         cluster.is_untouched();
@@ -252,7 +253,7 @@ fn a_detached_backup_is_a_cluster_of_its_own_whatever_its_seeds() {
     // The detached node has the seeds of the live cluster, and the same directory for
     // restore-detection files.
     let config = cluster.beside("trial");
-    let trial = Node::start(config.clone()).unwrap();
+    let trial = start_node(config.clone());
     cluster.wait_for(3, |status| status.members == 1 && status.health == "degraded");
     assert_eq!(cluster.read(3, "cart"), ["tea"]);
     rt::block_on(cluster.client(3).delete(&key("cart")).send()).unwrap();
@@ -262,8 +263,7 @@ fn a_detached_backup_is_a_cluster_of_its_own_whatever_its_seeds() {
     // At the address of the member that it was made from, the live members reach it.
     cluster.nodes[0].take().unwrap().stop();
     let config = NodeConfig { listen: cluster.addrs[0], name: Some("n0".to_owned()), ..config };
-    let trial =
-        eventually("it starts", || Node::start(config.clone()).map_err(|why| why.to_string()));
+    let trial = start_node(config);
     cluster.wait_for(1, |status| status.sentences.iter().any(|it| it.contains("another cluster")));
     assert_eq!(
         (cluster.read(0, "cart"), cluster.read(0, "other")),
@@ -285,9 +285,9 @@ fn a_detached_backup_of_a_larger_cluster_says_that_it_is_a_part_and_can_grow() {
     cluster.nodes.clear();
     let config = NodeConfig { seeds: Vec::new(), ..cluster.beside("trial") };
     let seeds = vec![config.listen.to_string()];
-    let _trial = Node::start(config).unwrap();
+    let _trial = start_node(config);
     let config = NodeConfig { seeds, name: None, ..cluster.beside("second") };
-    let _second = Node::start(config).unwrap();
+    let _second = start_node(config);
     cluster.wait_for(5, |status| {
         status.members == 2 && status.health == "healthy" && status.moves.is_empty()
     });
@@ -342,7 +342,7 @@ fn a_backup_that_is_copied_into_place_by_hand_counts_as_restored() {
     cluster.nodes[0].take().unwrap().stop();
     cluster.copy("backup-0", "copy");
     let config = NodeConfig { pages: cluster.other_machine(), ..cluster.beside("copy") };
-    let node = Node::start(config).unwrap();
+    let node = start_node(config);
     assert_ne!(node.id(), before);
     assert_eq!(cluster.read(1, "k"), ["v"]);
     node.stop();
@@ -359,8 +359,7 @@ fn a_detached_backup_keeps_the_values_of_actors_that_were_retired_while_it_was_m
     cluster.kill(0);
     // Without its restore-detection file the node draws a new actor ID, and retires the old one.
     let config = NodeConfig { pages: cluster.other_machine(), ..cluster.config(0) };
-    let node =
-        eventually("it starts", || Node::start(config.clone()).map_err(|why| why.to_string()));
+    let node = start_node(config);
     eventually("the ring lists the actor", || {
         let note = MetaFiles::read(&cluster.path("n0"), "control").unwrap().unwrap();
         let ring = ControlState::decode(&note).unwrap().ring.unwrap();
@@ -371,6 +370,6 @@ fn a_detached_backup_keeps_the_values_of_actors_that_were_retired_while_it_was_m
     restore_detached(&cluster.path("later"), &cluster.path("trial")).unwrap();
     fs::remove_dir_all(cluster.path("trial/shard-0")).unwrap();
     cluster.copy("backup-0/shard-0", "trial/shard-0");
-    let _trial = Node::start(cluster.beside("trial")).unwrap();
+    let _trial = start_node(cluster.beside("trial"));
     assert_eq!(cluster.read(1, "cart"), ["tea"]);
 }

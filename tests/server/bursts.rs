@@ -23,6 +23,7 @@ fn copies(client: &Client, name: &str) -> Result<usize, String> {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn a_returning_node_copies_many_large_values_without_breaking_its_lanes() {
     let mut cluster = Cluster::start(&[1, 1, 1]);
     cluster.nodes[2].take().unwrap().kill();
@@ -31,10 +32,8 @@ fn a_returning_node_copies_many_large_values_without_breaking_its_lanes() {
     let names: Vec<String> = (0..VALUES).map(|number| format!("large-{number}")).collect();
     for name in &names {
         let value = name.repeat(VALUE_BYTES / name.len());
-        eventually("a put succeeds", || {
-            let put = client.put(&key(name), value.clone()).level(Level::Quorum);
-            rt::block_on(put.send()).map_err(|error| error.to_string())
-        });
+        let put = client.put(&key(name), value).level(Level::Quorum);
+        rt::block_on(put.send()).unwrap();
     }
     let lost = |cluster: &Cluster| {
         let nodes = cluster.nodes[..2].iter().flatten();

@@ -5,7 +5,7 @@ use ringdove::client::{
 };
 use ringdove::rt;
 
-use super::{Cluster, eventually, key, put};
+use super::{Cluster, key, put};
 
 fn name(listed: &ListedKey) -> String {
     format!("{}/{}", listed.key.bucket(), String::from_utf8_lossy(listed.key.key()))
@@ -17,11 +17,9 @@ fn items(request: KeysRequest) -> Vec<Result<ListedKey, ListError>> {
     std::iter::from_fn(|| rt::block_on(stream.next())).collect()
 }
 
-/// The names of all keys of a list. A slow member may cost a page its quorum, so it retries.
+/// The names of all keys of a list.
 fn names(request: KeysRequest) -> Vec<String> {
-    let keys: Vec<ListedKey> = eventually("the list is complete", || {
-        items(request.clone()).into_iter().collect::<Result<_, _>>().map_err(|it| it.to_string())
-    });
+    let keys: Vec<ListedKey> = items(request).into_iter().map(Result::unwrap).collect();
     keys.iter().map(name).collect()
 }
 
@@ -51,7 +49,7 @@ fn a_list_has_each_key_of_its_bucket_and_prefix_once() {
     let mut cursor = String::new();
     for node in (0..3).cycle() {
         let request = cluster.client(node).keys("default").page_size(7).after(cursor);
-        let page = eventually("a page", || rt::block_on(request.page()).map_err(|e| e.to_string()));
+        let page = rt::block_on(request.page()).unwrap();
         assert!(page.keys.len() <= 7);
         paged.extend(page.keys.iter().map(name));
         let Some(next) = page.next else { break };
@@ -67,10 +65,7 @@ fn a_list_tells_siblings_and_collections_and_refuses_bad_arguments() {
     for value in ["a", "b"] {
         rt::block_on(client.put(&key("twice"), value).blind().send()).unwrap();
     }
-    eventually("a map is written", || {
-        rt::block_on(async { client.map(&key("map")).increment("tea", 1).await })
-            .map_err(|error| error.to_string())
-    });
+    rt::block_on(async { client.map(&key("map")).increment("tea", 1).await }).unwrap();
     let only = |prefix: &str| items(client.keys("default").prefix(prefix)).remove(0).unwrap();
     assert_eq!(only("twice").siblings, 2);
     assert!(!only("twice").is_collection && only("map").is_collection);

@@ -7,14 +7,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 use ringdove::causality::Dot;
-use ringdove::client::{Client, ClientOptions};
+use ringdove::client::Client;
 use ringdove::rt;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{eventually, key};
+use super::key;
+use crate::tools::client_options;
+use crate::tools::ringdove_command;
 
 fn start(data: &Path, pages: &Path) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringdove"));
+    let mut command = ringdove_command();
     command.args(["start", "--listen", "127.0.0.1:0", "--shards", "2", "--data"]);
     command.arg(data).arg("--pages").arg(pages);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -38,17 +40,14 @@ impl Peer {
         });
         std::thread::spawn(move || lines.for_each(drop));
         let endpoint = [listening.unwrap()];
-        let client = rt::block_on(Client::connect(&endpoint, ClientOptions::default())).unwrap();
+        let client = rt::block_on(Client::connect(&endpoint, client_options())).unwrap();
         Peer { child, client }
     }
 
     /// Writes a key, and returns the dot that was minted for the write.
     fn put(&self, name: &str) -> Dot {
         let key = key(name);
-        eventually("a put succeeds", || {
-            let put = self.client.put(&key, "v").blind();
-            rt::block_on(put.send()).map(|put| put.dot.unwrap()).map_err(|error| error.to_string())
-        })
+        rt::block_on(self.client.put(&key, "v").blind().send()).unwrap().dot.unwrap()
     }
 
     fn kill(mut self) {

@@ -4,24 +4,27 @@
 use std::path::Path;
 use std::time::Duration;
 
-use ringdove::client::{Client, ClientOptions};
+use ringdove::client::Client;
 use ringdove::rt;
-use ringdove::server::{Node, NodeConfig, StartError, SyncMode};
+use ringdove::server::{NodeConfig, StartError, SyncMode};
 use ringdove::wire::{Answer, Level, Question};
 
 use super::{Cluster, eventually, free_addr, get, key, put, values};
+use crate::start_node;
+use crate::tools::client_options;
+use crate::try_start;
 
 #[test]
 fn a_directory_is_used_by_one_node_and_keeps_its_shards() {
     let mut cluster = Cluster::start(&[2]);
     let config = NodeConfig { listen: free_addr(), ..cluster.config(0) };
-    let refused = Node::start(config.clone());
+    let refused = try_start(config.clone());
     assert!(matches!(refused, Err(StartError::Directory(_))), "{refused:?}");
     assert!(refused.unwrap_err().to_string().contains("in use by another process"));
     cluster.nodes[0].take().unwrap().stop();
-    let other = Node::start(NodeConfig { shards: Some(4), ..config.clone() });
+    let other = try_start(NodeConfig { shards: Some(4), ..config.clone() });
     assert!(matches!(other, Err(StartError::Shards { wanted: 4, has: 2 })), "{other:?}");
-    Node::start(NodeConfig { shards: None, ..config }).unwrap().stop();
+    start_node(NodeConfig { shards: None, ..config }).stop();
 }
 
 #[test]
@@ -43,18 +46,18 @@ fn a_start_that_fails_leaves_nothing_behind() {
         ..NodeConfig::new(data)
     };
     for data in [home.path().join("new/n1"), used.clone()] {
-        let refused = Node::start(config(&data));
+        let refused = try_start(config(&data));
         assert!(matches!(refused, Err(StartError::Listen { .. })), "{refused:?}");
     }
     let wrong = NodeConfig { listen: free_addr(), copies: 0, ..config(&home.path().join("new")) };
-    assert!(matches!(Node::start(wrong), Err(StartError::Config(_))));
+    assert!(matches!(try_start(wrong), Err(StartError::Config(_))));
     assert!(!home.path().join("new").exists() && names(&pages).is_empty());
     assert_eq!(names(&used), ["lock"]);
     // A directory with data stays as it is.
     let config = |listen| NodeConfig { listen, ..config(&used) };
-    Node::start(config(free_addr())).unwrap().stop();
+    start_node(config(free_addr())).stop();
     let before = names(&used);
-    assert!(Node::start(config(taken.local_addr().unwrap())).is_err());
+    assert!(try_start(config(taken.local_addr().unwrap())).is_err());
     assert_eq!((names(&used), before.len()), (before.clone(), 5), "{before:?}");
 }
 
@@ -66,9 +69,9 @@ fn acknowledgements_wait_for_the_disk_only_where_they_are_told_to() {
         let pages = Some(directory.path().to_owned());
         let config =
             NodeConfig { listen, sync, pages, ..NodeConfig::new(directory.path().join("n")) };
-        let node = Node::start(config.clone()).unwrap();
+        let node = start_node(config.clone());
         let endpoint = [listen.to_string()];
-        let connected = Client::connect(&endpoint, ClientOptions::default());
+        let connected = Client::connect(&endpoint, client_options());
         let client = rt::block_on(connected).unwrap();
         put(&client, "k", "v", Level::Quorum);
         let before = node.metrics();
@@ -82,11 +85,9 @@ fn acknowledgements_wait_for_the_disk_only_where_they_are_told_to() {
         assert_eq!(spent.appends, 20);
         assert_eq!(spent.syncs, if sync == SyncMode::Always { 20 } else { 0 });
         node.stop();
-        let node = Node::start(config).unwrap();
-        let client = rt::block_on(Client::connect(&endpoint, ClientOptions::default())).unwrap();
-        let got = eventually("a get succeeds", || {
-            get(&client, "k19", Level::Quorum).map_err(|error| error.to_string())
-        });
+        let node = start_node(config);
+        let client = rt::block_on(Client::connect(&endpoint, client_options())).unwrap();
+        let got = get(&client, "k19", Level::Quorum).unwrap();
         assert_eq!(values(&got), ["v"]);
         node.stop();
     }

@@ -1,17 +1,17 @@
 //! The Rust client and the command, when the first of their endpoints is cut off from the others.
 
-use std::process::Command;
-
-use ringdove::client::{Client, ClientOptions, Level, RequestError};
+use ringdove::client::{Client, Level, RequestError};
 use ringdove::rt::{self, block_on};
 
 use super::{Cluster, get, key, values};
+use crate::tools::client_options;
+use crate::tools::ringdove_command;
 
 #[test]
 fn clients_move_on_from_a_node_that_is_cut_off() {
     let cluster = Cluster::start(&[1, 1, 1]);
     let endpoints = Vec::from_iter(cluster.addrs.iter().map(ToString::to_string));
-    let connect = || block_on(Client::connect(&endpoints, ClientOptions::default())).unwrap();
+    let connect = || block_on(Client::connect(&endpoints, client_options())).unwrap();
     let (writer, reader) = (connect(), connect());
     cluster.cut_off_first();
     assert_eq!(writer.node().unwrap().name, "n0");
@@ -28,7 +28,7 @@ fn clients_move_on_from_a_node_that_is_cut_off() {
     assert!([writer, reader].iter().all(|client| client.node().unwrap().name != "n0"));
 
     let run = |words: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringdove"));
+        let mut command = ringdove_command();
         let output = command.args(["--endpoint", &endpoints.join(",")]).args(words).output();
         let output = output.unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();

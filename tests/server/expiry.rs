@@ -16,10 +16,8 @@ const LEVELS: [Level; 3] = [Level::One, Level::Quorum, Level::All];
 
 fn put_for(client: &Client, name: &str, ttl: Duration) {
     let key = key(name);
-    eventually("a put succeeds", || {
-        let put = client.put(&key, "open").blind().level(Level::All).ttl(ttl);
-        rt::block_on(put.operation(1).send()).map_err(|error| error.to_string())
-    });
+    let put = client.put(&key, "open").blind().level(Level::All).ttl(ttl);
+    rt::block_on(put.send()).unwrap();
 }
 
 /// How many nodes have any value of a key.

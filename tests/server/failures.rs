@@ -15,26 +15,24 @@ use ringdove::wire::{
 };
 
 use super::{Cluster, TIMEOUT, key};
+use crate::start_node;
 
 #[test]
 fn a_reason_keeps_its_fields_through_every_node() {
     // With four members and three replicas, one node forwards each key.
     let cluster = Cluster::start(&[1, 1, 1, 1]);
-    super::eventually("every node names the reason", || {
-        for node in 0..4 {
-            let client = cluster.client(node).with_error_type::<RequestError>();
-            match rt::block_on(client.get(&key("ann")).level(Level::Count(9)).send()) {
-                Err(RequestError::Refused(FailureReason::LevelTooHigh {
-                    level: Level::Count(9),
-                    needed: 9,
-                    replicas: 3,
-                    ..
-                })) => {}
-                other => return Err(format!("n{node}: {other:?}")),
-            }
+    for node in 0..4 {
+        let client = cluster.client(node).with_error_type::<RequestError>();
+        match rt::block_on(client.get(&key("ann")).level(Level::Count(9)).send()) {
+            Err(RequestError::Refused(FailureReason::LevelTooHigh {
+                level: Level::Count(9),
+                needed: 9,
+                replicas: 3,
+                ..
+            })) => {}
+            other => panic!("n{node}: {other:?}"),
         }
-        Ok(())
-    });
+    }
 
     let released = rt::block_on(cluster.client(0).get(&key("ann")).level(Level::Count(9)).send());
     let message =
@@ -111,8 +109,7 @@ fn only_clients_of_a_new_protocol_are_sent_a_reason() {
     cluster.nodes[0] = None;
     let mut config: NodeConfig = cluster.config(0);
     config.limits.request_bytes = 500;
-    let start = || ringdove::server::Node::start(config.clone()).map_err(|why| why.to_string());
-    cluster.nodes[0] = Some(super::eventually("a node starts", start));
+    cluster.nodes[0] = Some(start_node(config));
     cluster.wait_until_whole();
 
     // The slow path refuses the first write, and the fast path sheds the second.

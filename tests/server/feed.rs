@@ -177,10 +177,7 @@ fn a_consumer_leaves_a_minority_unless_it_knows_no_other_node() {
     let wanted = names("k", 2);
     let write_at_majority = |name: &str| {
         let client = cluster.client(4);
-        eventually("a put succeeds", || {
-            block_on(client.put(&key(name), "v").level(Level::One).send())
-                .map_err(|error| error.to_string())
-        });
+        block_on(client.put(&key(name), "v").level(Level::One).send()).unwrap();
     };
     write_at_majority(&wanted[0]);
     expect(&mut running, &wanted[..1]);

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use data_encoding::BASE64URL_NOPAD;
-use ringdove::client::{Client, ClientError, ClientOptions};
+use ringdove::client::{Client, ClientError};
 use ringdove::key::Key;
 use ringdove::rt;
 use ringdove::wire::{FailureCode, Level};
@@ -13,6 +13,7 @@ use serde_json::Value as Json;
 use super::Cluster;
 use super::http::{Answer, Http};
 use super::redis::{Redis, Reply};
+use crate::tools::client_options;
 
 /// The values that a write replaces.
 #[derive(Debug, Clone, Copy)]
@@ -256,7 +257,7 @@ impl Front for ByRedis {
 
 fn fronts(addr: SocketAddr) -> [(&'static str, Box<dyn Front>); 3] {
     let endpoint = [addr.to_string()];
-    let native = Client::connect(&endpoint, ClientOptions::default());
+    let native = Client::connect(&endpoint, client_options());
     let mut redis = Redis::to(addr);
     assert_eq!(redis.ask("RD.BUCKET stories").text(), "stories");
     [

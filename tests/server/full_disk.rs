@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::process::Command;
 
-use ringdove::client::{Client, ClientError, ClientOptions};
+use ringdove::client::{Client, ClientError};
 use ringdove::rt;
-use ringdove::server::{Node, NodeConfig, back_up};
+use ringdove::server::{NodeConfig, back_up};
 use ringdove::storage::{BackupError, lacks_room};
 use ringdove::wire::{Answer, FailureCode, Level, Question, Status};
 
@@ -13,6 +13,10 @@ use super::redis::{Redis, Reply};
 use super::salvage::{damage, set_aside};
 use super::tools::output_of;
 use super::{Cluster, eventually, free_addr, get, key, put, values};
+use crate::start_node;
+use crate::tools::client_options;
+use crate::tools::ringdove_command;
+use crate::try_start;
 
 /// A small file system, removed on drop.
 struct SmallDisk(tempfile::TempDir);
@@ -52,9 +56,9 @@ fn a_full_disk_refuses_writes_and_takes_them_again_once_there_is_space() {
     let pages = Some(disk.0.path().to_owned());
     let (segment_bytes, shards) = (1 << 20, Some(1));
     let config = NodeConfig { listen, segment_bytes, shards, pages, ..NodeConfig::new(data) };
-    let node = Node::start(config.clone()).unwrap();
+    let node = start_node(config.clone());
     let endpoint = [listen.to_string()];
-    let client = rt::block_on(Client::connect(&endpoint, ClientOptions::default())).unwrap();
+    let client = rt::block_on(Client::connect(&endpoint, client_options())).unwrap();
     put(&client, "first", "v", Level::Quorum);
     let (mut written, mut waits) = (0, false);
     let refused = loop {
@@ -103,12 +107,10 @@ fn a_full_disk_refuses_writes_and_takes_them_again_once_there_is_space() {
     put(&client, "after", &"y".repeat(50_000), Level::Quorum);
     is_so("healthy", "Healthy: all replicas");
     node.kill();
-    let node = Node::start(config).unwrap();
-    let client = rt::block_on(Client::connect(&endpoint, ClientOptions::default())).unwrap();
+    let node = start_node(config);
+    let client = rt::block_on(Client::connect(&endpoint, client_options())).unwrap();
     for (name, values) in [("first", 0), (last.as_str(), 1), ("after", 1)] {
-        let got = eventually("a get succeeds", || {
-            get(&client, name, Level::Quorum).map_err(|error| error.to_string())
-        });
+        let got = get(&client, name, Level::Quorum).unwrap();
         assert_eq!(got.values.len(), values, "{name}");
     }
     node.stop();
@@ -129,7 +131,7 @@ fn a_load_that_a_full_disk_stops_goes_on_from_the_line_that_it_names() {
         pages: Some(elsewhere.path().to_owned()),
         ..NodeConfig::new(disk.0.path().join("node"))
     };
-    let node = Node::start(config).unwrap();
+    let node = start_node(config);
     let file = elsewhere.path().join("lines.tsv");
     // More than twice what fits. The values are so small that those in flight fit into the reserve,
     // because a node checks its free space concurrently with its writes.
@@ -138,7 +140,7 @@ fn a_load_that_a_full_disk_stops_goes_on_from_the_line_that_it_names() {
     let lines: String = (1..=all).map(|line| format!("k{line}\t{value}\n")).collect();
     std::fs::write(&file, lines).unwrap();
     let load = |from: u64, timeout: &str| {
-        let mut put = Command::new(env!("CARGO_BIN_EXE_ringdove"));
+        let mut put = ringdove_command();
         put.args(["put", "-o", "json", "--timeout", timeout]);
         put.args(["--endpoint", &listen.to_string()]);
         put.arg("--lines").arg(&file).args(["--from-line", &from.to_string()]).output().unwrap()
@@ -155,7 +157,7 @@ fn a_load_that_a_full_disk_stops_goes_on_from_the_line_that_it_names() {
     // The node needs a few seconds to see the space.
     let rest = load(next, "20s");
     assert!(rest.status.success(), "{rest:?}");
-    let client = rt::block_on(Client::connect(&[listen.to_string()], ClientOptions::default()));
+    let client = rt::block_on(Client::connect(&[listen.to_string()], client_options()));
     let client = client.unwrap();
     for line in 1..=all {
         assert_eq!(values(&get(&client, &format!("k{line}"), Level::One).unwrap()), [&*value]);
@@ -228,9 +230,9 @@ fn a_node_starts_on_a_full_disk_and_serves_what_it_has() {
     };
     let connect = || {
         let endpoint = [listen.to_string()];
-        rt::block_on(Client::connect(&endpoint, ClientOptions::default())).unwrap()
+        rt::block_on(Client::connect(&endpoint, client_options())).unwrap()
     };
-    let node = Node::start(config.clone()).unwrap();
+    let node = start_node(config.clone());
     put(&connect(), "before", "v", Level::Quorum);
     node.stop();
 
@@ -247,7 +249,7 @@ fn a_node_starts_on_a_full_disk_and_serves_what_it_has() {
     fill();
     // Each start is recorded on disk.
     for start in 0..3 {
-        let node = Node::start(config.clone()).unwrap();
+        let node = start_node(config.clone());
         let client = connect();
         assert_eq!(values(&get(&client, "before", Level::Quorum).unwrap()), ["v"]);
         eventually("a new value is refused", || {
@@ -265,7 +267,7 @@ fn a_node_starts_on_a_full_disk_and_serves_what_it_has() {
     }
     fill();
     let new = NodeConfig { data: disk.0.path().join("new"), listen: free_addr(), ..config };
-    let refused = Node::start(new).unwrap_err().to_string();
+    let refused = try_start(new).unwrap_err().to_string();
     assert!(refused.contains("No space left"), "{refused}");
 }
 
@@ -280,14 +282,14 @@ fn a_salvage_on_a_full_disk_loses_nothing_and_makes_room_from_older_damaged_logs
     let damaged = damage(&data);
     std::fs::write(&ballast, vec![1; 16 << 20]).unwrap_err();
     let config = NodeConfig { data: data.clone(), ..cluster.config(2) };
-    let refused = Node::start(config.clone()).unwrap_err().to_string();
+    let refused = try_start(config.clone()).unwrap_err().to_string();
     assert!(refused.contains("MiB are free") || refused.contains("No space"), "{refused}");
     assert!(std::fs::read(data.join("shard-0/00000001.seg")).unwrap() == damaged);
     assert_eq!(set_aside(&data), [""; 0]);
 
     std::fs::create_dir(data.join("shard-0.damaged-1")).unwrap();
     std::fs::rename(&ballast, data.join("shard-0.damaged-1/00000001.seg")).unwrap();
-    cluster.nodes[2] = Some(Node::start(config).unwrap());
+    cluster.nodes[2] = Some(start_node(config));
     assert!(std::fs::read(data.join("shard-0.damaged-1/00000001.seg")).unwrap() == damaged);
     cluster.is_repaired(2);
 }

@@ -1,8 +1,8 @@
 //! Real processes under load that is checked all the time: three nodes grow to six and shrink to
 //! four, and the leader of each change is killed -9 in the middle of it.
 //!
-//! `RINGDOVE_TESTS=all RINGDOVE_GROW_STRICT=1 RINGDOVE_GROW_KEYS=100000 cargo test --test server
-//! growing -- --nocapture` prints balance, data moved against the minimum, and the outcomes of
+//! `RINGDOVE_GROW_KEYS=100000 cargo test-all --test server growing -- --ignored
+//! --nocapture` prints balance, data moved against the minimum, and the outcomes of
 //! requests; it needs an otherwise idle machine.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,23 +13,20 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, ClientError, ClientOptions};
+use ringdove::client::{Client, ClientError};
 use ringdove::key::Key;
 use ringdove::rt;
 use ringdove::wire::{Level, RingInfo};
 
 use super::peers::Peer;
 use super::{eventually, free_addr, histories};
+use crate::tools::client_options;
 
 /// The number of keys that are loaded before any rebalancing, unless the environment overrides it.
 const KEYS: usize = 2_000;
 /// Clients that write and read all the time, and keys that each of them writes.
 const WORKERS: usize = 4;
 const OWN_KEYS: usize = 50;
-/// How long a request may take. A kill in the middle of a rebalancing step costs the affected
-/// partitions their quorum, until the kill is detected and the new replica has copied from the
-/// others.
-const PATIENT: Duration = Duration::from_secs(30);
 /// How long rebalancing may take on a machine that is merely slow.
 const REST: Duration = Duration::from_secs(600);
 
@@ -77,7 +74,7 @@ impl Worker {
             let endpoints = self.shared.endpoints.lock().unwrap().clone();
             let endpoint = endpoints[rand::random_range(0..endpoints.len())];
             let endpoints = [endpoint.to_string()];
-            let options = ClientOptions { timeout: PATIENT, ..ClientOptions::default() };
+            let options = client_options();
             match rt::block_on(Client::connect(&endpoints, options)) {
                 Ok(client) => self.use_for_a_while(&client, endpoint),
                 Err(error) => self.not_done(endpoint, "a connection", &error),
@@ -330,12 +327,7 @@ impl Farm<'_> {
             self.shared.of_kills.load(Ordering::Acquire),
             failed.len()
         );
-        // On a machine that is too busy members suspect each other, and a quorum may be out of
-        // reach for a moment.
-        let done = self.shared.done.load(Ordering::Acquire) as usize;
-        let allowed =
-            if std::env::var_os("RINGDOVE_GROW_STRICT").is_some() { 0 } else { done / 50 };
-        assert!(failed.len() <= allowed, "{failed:#?}");
+        assert!(failed.is_empty(), "{failed:#?}");
     }
 }
 
@@ -383,6 +375,7 @@ fn told(what: &str, (before, after): (&RingInfo, &RingInfo), least: usize, bytes
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn three_grow_to_six_and_shrink_to_four_under_load_though_leaders_are_killed() {
     let keys = std::env::var("RINGDOVE_GROW_KEYS").map_or(KEYS, |keys| keys.parse().unwrap());
     let directory = tempfile::tempdir().unwrap();
@@ -412,7 +405,7 @@ fn three_grow_to_six_and_shrink_to_four_under_load_though_leaders_are_killed() {
     // Clients of the leaving nodes switch first.
     farm.use_endpoints(&[0, 2, 3, 5]);
     println!("{}", farm.peer().command(&["plan", "leave", "n1", "n4"]).unwrap());
-    eventually("two are to leave", || farm.peer().command(&["apply", "leave", "n1", "n4"]));
+    farm.peer().command(&["apply", "leave", "n1", "n4"]).unwrap();
     farm.kill_the_leader(&six, 20);
     let four = farm.rest(4);
     let left = |at: &ringdove::wire::PartitionInfo| {
@@ -425,11 +418,7 @@ fn three_grow_to_six_and_shrink_to_four_under_load_though_leaders_are_killed() {
 
     let client = farm.peers[&5].client();
     for number in 0..keys {
-        // A node that is held up for a moment is only late.
-        let got = eventually("a key is read at level all", || {
-            let got = rt::block_on(client.get(&old_key(number)).level(Level::All).send());
-            got.map_err(|error| error.to_string())
-        });
+        let got = rt::block_on(client.get(&old_key(number)).level(Level::All).send()).unwrap();
         assert_eq!(super::values(&got), [old_value(number)], "key {number} at level all");
     }
     println!("all {keys} keys are at all their replicas");

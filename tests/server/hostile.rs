@@ -6,15 +6,17 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::BytesMut;
-use ringdove::client::{Client, ClientOptions};
+use ringdove::client::Client;
 use ringdove::ring::{Epoch, Token};
 use ringdove::rt;
-use ringdove::server::{Limits, Node, NodeConfig};
+use ringdove::server::{Limits, NodeConfig};
 use ringdove::wire::{
     self, FailureCode, Frame, Get, Greeting, Hello, Level, Message, PeerMessage, Purpose, Refusal,
 };
 
 use super::{Cluster, TIMEOUT, eventually, free_addr, get, key, put, values};
+use crate::start_node;
+use crate::tools::client_options;
 
 /// A client that writes raw frames.
 struct Raw {
@@ -233,12 +235,6 @@ fn a_flood_is_refused_in_part_and_each_request_has_one_reply() {
 
 #[test]
 fn replies_for_a_client_that_does_not_read_are_bounded() {
-    overflow_replies().or_else(|_| overflow_replies()).or_else(|_| overflow_replies()).unwrap();
-}
-
-/// Asks for more replies than a connection may hold. Returns an error if the machine was so busy
-/// that the reads timed out instead.
-fn overflow_replies() -> Result<(), String> {
     let cluster = Cluster::start(&[1, 1, 1]);
     let client = cluster.client(0);
     put(&client, "k", &"v".repeat(2 << 20), Level::All);
@@ -255,16 +251,11 @@ fn overflow_replies() -> Result<(), String> {
     });
     cluster.links.set_delay(cluster.addrs[1], None);
     // The other nodes answer in order: when this is answered, so are all before it.
-    eventually("all are answered", || {
-        let last = client.get(&key("k")).level(Level::All).timeout(TIMEOUT);
-        rt::block_on(last.send()).map_err(|error| error.to_string())
-    });
+    rt::block_on(client.get(&key("k")).level(Level::All).send()).unwrap();
     let (mut whole, mut refused) = (0, 0);
-    let mut late = 0;
     for _ in 0..requests {
         match raw.frame().unwrap().message {
             Message::GetReply(reply) => whole += reply.values.len(),
-            Message::Failure(failure) if failure.code == FailureCode::LevelNotMet => late += 1,
             Message::Failure(failure) => {
                 assert_eq!(failure.code, FailureCode::Overloaded);
                 refused += 1;
@@ -272,14 +263,10 @@ fn overflow_replies() -> Result<(), String> {
             other => panic!("{other:?}"),
         }
     }
-    if whole == 0 || refused == 0 {
-        assert!(late > 0, "{whole} answers, {refused} refused");
-        return Err(format!("{whole} answers, {refused} refused, {late} timed out"));
-    }
+    assert!(whole > 0 && refused > 0, "{whole} answers, {refused} refused");
     // A client that reads its replies is served again.
     raw.stream.write_all(&get_frame(1, "k")).unwrap();
     assert!(matches!(raw.frame().unwrap().message, Message::GetReply(_)));
-    Ok(())
 }
 
 #[test]
@@ -306,8 +293,8 @@ fn halves_of_requests_take_no_more_memory_than_all_clients_may() {
         shards: Some(1),
         ..NodeConfig::new(directory.path().join("n"))
     };
-    let node = Node::start(config).unwrap();
-    let options = ClientOptions::default();
+    let node = start_node(config);
+    let options = client_options();
     let client = rt::block_on(Client::connect(&[listen.to_string()], options)).unwrap();
     put(&client, "k", "v", Level::Quorum);
     let large = encoded(1, client.put(&key("large"), "v".repeat(4 << 20)).into_message());

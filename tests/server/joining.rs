@@ -63,9 +63,7 @@ fn a_fourth_process_joins_though_the_leader_is_killed() {
             if done { Ok(()) } else { Err(format!("{shares:?} %, {moving} partitions change")) }
         });
         for (name, value) in [("before", "1"), ("while", "2")] {
-            let got = eventually("a get succeeds", || {
-                get(&peer.client(), name, Level::Quorum).map_err(|error| error.to_string())
-            });
+            let got = get(&peer.client(), name, Level::Quorum).unwrap();
             assert_eq!(values(&got), [value]);
         }
     }

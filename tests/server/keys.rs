@@ -15,13 +15,11 @@ fn list(clients: &[&Client], prefix: &str, limit: u32) -> Vec<String> {
     for client in clients.iter().cycle() {
         let (bucket, prefix) = (Some("default".to_owned()), prefix.as_bytes().to_vec());
         let question = Question::Keys { bucket, prefix, after, limit };
-        // Just after a split, or on a busy machine, members may not answer in time. The page then
-        // says so, and is asked for again.
-        let KeyPage { keys: more, next, .. } = eventually("a page has a quorum", || {
-            let answer = rt::block_on(client.ask(question.clone()));
-            let Ok(Answer::Keys(page)) = answer else { panic!("no page") };
-            if page.missing.is_empty() { Ok(page) } else { Err(format!("{:?}", page.missing)) }
-        });
+        let answer = rt::block_on(client.ask(question));
+        let Ok(Answer::Keys(KeyPage { keys: more, next, missing, .. })) = answer else {
+            panic!("{answer:?}")
+        };
+        assert!(missing.is_empty(), "{missing:?}");
         assert!(more.len() <= limit as usize);
         keys.extend(more.into_iter().map(|line| String::from_utf8(line.key).unwrap()));
         if next.is_empty() {
@@ -71,20 +69,14 @@ fn http_and_redis_list_a_range_in_byte_order() {
     let client = cluster.client(0);
     (0..150).for_each(|number| put(&client, &format!("k{number:03}"), "v", Level::All));
     let mut redis = Redis::to(cluster.addrs[1]);
-    eventually("a hash is written", || match redis.ask("HSET k0125 a b") {
-        Reply::Error(why) => Err(why),
-        _ => Ok(()),
-    });
+    assert_eq!(redis.ask("HSET k0125 a b"), Reply::Number(1));
     let listed = |query: &str| {
         let mut keys = Vec::new();
         let mut after = String::new();
         for addr in cluster.addrs.iter().cycle().take(100) {
-            let page = eventually("a complete page", || {
-                let line = format!("GET /v1/kv/default?limit=2&{query}&after={after}");
-                let text = Http::to(*addr).ask(&line, &[], b"").text();
-                let page: serde_json::Value = serde_json::from_str(&text).unwrap();
-                if page["missing"] == serde_json::json!([]) { Ok(page) } else { Err(text) }
-            });
+            let line = format!("GET /v1/kv/default?limit=2&{query}&after={after}");
+            let page = Http::to(*addr).ask(&line, &[], b"").json();
+            assert_eq!(page["missing"], serde_json::json!([]), "{page}");
             keys.extend(
                 page["keys"]
                     .as_array()
@@ -110,12 +102,7 @@ fn http_and_redis_list_a_range_in_byte_order() {
         assert!(refused.text().contains("invalid cursor"), "{mixed}");
     }
 
-    let mut ask = |line: &str| {
-        eventually("every member answers", || match redis.ask(line) {
-            Reply::Error(why) => Err(why),
-            reply => Ok(reply),
-        })
-    };
+    let mut ask = |line: &str| redis.ask(line);
     let keys = Reply::Array(["k012", "k0125"].map(Reply::bulk).into());
     assert_eq!(ask("KEYS k012*"), keys);
     assert_eq!(ask("SCAN 0 MATCH k012*"), Reply::Array(vec![Reply::bulk("0"), keys]));

@@ -8,6 +8,7 @@ use ringdove::server::{Node, NodeConfig};
 use ringdove::wire::{Answer, KeyInfo, KeyPage, Response};
 
 use crate::free_addr;
+use crate::try_start;
 
 #[test]
 fn a_node_starts_with_256_seeds_or_64_shards_and_not_with_more() {
@@ -22,7 +23,7 @@ fn a_node_starts_with_256_seeds_or_64_shards_and_not_with_more() {
             pages: Some(directory.path().to_owned()),
             ..NodeConfig::new(directory.path().join("n"))
         };
-        Node::start(config).map(Node::kill).map_err(|error| error.to_string())
+        try_start(config).map(Node::kill).map_err(|error| error.to_string())
     };
     assert_eq!(start(256, 1), Ok(()));
     assert!(start(257, 1).is_err_and(|why| why.contains("at most 256")));

@@ -3,10 +3,11 @@
 use std::fs;
 
 use ringdove::rt;
-use ringdove::server::{Node, NodeConfig};
+use ringdove::server::NodeConfig;
 use ringdove::wire::{Answer, Level, ProposedChange, Question};
 
 use super::{Cluster, eventually, get, put, values};
+use crate::start_node;
 
 fn change(cluster: &Cluster, node: usize, changes: &[ProposedChange]) -> Result<(), String> {
     let (basis, changes) = (String::new(), changes.to_vec());
@@ -32,9 +33,7 @@ fn a_replica_set_is_restored_after_an_operator_declares_two_disks_lost() {
         fs::remove_dir_all(cluster.directory.path().join(format!("n{node}"))).unwrap();
     }
     cluster.wait_for_up(0, 3);
-    eventually("both are to leave", || {
-        change(&cluster, 1, &[leave("n3", false), leave("n4", false)])
-    });
+    change(&cluster, 1, &[leave("n3", false), leave("n4", false)]).unwrap();
     // Partitions that had both as replicas cannot know which writes only these two acknowledged.
     eventually("the doctor says what is stuck, and what gives it up", || {
         let answer = rt::block_on(cluster.client(2).ask(Question::Doctor));
@@ -46,9 +45,7 @@ fn a_replica_set_is_restored_after_an_operator_declares_two_disks_lost() {
     let refused = change(&cluster, 0, &[leave("n1", true)]).unwrap_err();
     assert!(refused.contains("n1 answers"), "{refused}");
 
-    eventually("they are given up", || {
-        change(&cluster, 2, &[leave("n3", true), leave("n4", true)])
-    });
+    change(&cluster, 2, &[leave("n3", true), leave("n4", true)]).unwrap();
     for node in 0..3 {
         cluster.wait_for(node, |status| {
             status.members == 3 && status.moves.is_empty() && status.health == "healthy"
@@ -76,8 +73,7 @@ fn a_node_that_waits_for_a_lost_disk_catches_up_once_an_operator_gives_it_up() {
     fs::remove_dir_all(cluster.directory.path().join("n2")).unwrap();
     // The node may have lost writes that only it and n2 acknowledged.
     let restored = || NodeConfig { restored: true, keep_id: true, ..cluster.config(1) };
-    let restored =
-        eventually("n1 starts", || Node::start(restored()).map_err(|error| error.to_string()));
+    let restored = start_node(restored());
     cluster.nodes[1] = Some(restored);
     let findings = eventually("doctor names the member that n1 waits for, and the remedy", || {
         let answer = rt::block_on(cluster.client(0).ask(Question::Doctor));
@@ -95,7 +91,10 @@ fn a_node_that_waits_for_a_lost_disk_catches_up_once_an_operator_gives_it_up() {
     cluster.wait_for(0, |status| status.partitions_unavailable == status.partitions);
     assert!(get(&cluster.client(0), "k1", Level::Quorum).is_err());
 
-    eventually("it is given up", || change(&cluster, 0, &[leave("n2", true)]));
+    // A member that still counts as up cannot be given up.
+    cluster.wait_for_up(0, 2);
+    cluster.wait_for_up(1, 2);
+    change(&cluster, 0, &[leave("n2", true)]).unwrap();
     for node in 0..2 {
         cluster.wait_for(node, |status| {
             let catches_up = status
@@ -117,10 +116,10 @@ fn a_node_that_waits_for_a_lost_disk_catches_up_once_an_operator_gives_it_up() {
 fn a_member_whose_leave_was_aborted_can_leave_later() {
     let cluster = Cluster::start(&[1, 2, 1, 1]);
     put(&cluster.client(0), "k", "v", Level::All);
-    eventually("n3 is to leave", || change(&cluster, 0, &[leave("n3", false)]));
-    eventually("it is not", || change(&cluster, 0, &[ProposedChange::Abort]));
+    change(&cluster, 0, &[leave("n3", false)]).unwrap();
+    change(&cluster, 0, &[ProposedChange::Abort]).unwrap();
     cluster.wait_for(0, |status| status.members == 4 && status.moves.is_empty());
-    eventually("it is to leave after all", || change(&cluster, 0, &[leave("n3", false)]));
+    change(&cluster, 0, &[leave("n3", false)]).unwrap();
     for node in 0..3 {
         cluster.wait_for(node, |status| status.members == 3 && status.moves.is_empty());
     }
@@ -154,7 +153,7 @@ fn a_majority_that_was_gone_for_good_comes_back_with_what_only_it_had() {
     std::thread::sleep(std::time::Duration::from_secs(5));
     for node in 2..5 {
         let config = || NodeConfig { restored: true, ..cluster.config(node) };
-        let started = eventually("it starts", || Node::start(config()).map_err(|e| e.to_string()));
+        let started = start_node(config());
         cluster.nodes[node] = Some(started);
     }
     for node in 0..5 {

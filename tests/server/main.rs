@@ -19,7 +19,6 @@ mod full_disk;
 mod growing;
 mod hints;
 #[path = "../../src/core/histories.rs"]
-#[allow(dead_code, reason = "these tests play stories, no random histories")]
 mod histories;
 mod hostile;
 mod http;
@@ -52,21 +51,18 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, ClientError, ClientOptions, GetResponse};
+use ringdove::client::{Client, ClientError, GetResponse};
 use ringdove::key::Key;
-use ringdove::ring::Token;
 use ringdove::rt;
 use ringdove::security::{Credentials, Secrets};
-use ringdove::server::{Links, Node, NodeConfig, NodeOptions};
+use ringdove::server::{DirectoryError, Links, Node, NodeConfig, NodeOptions, StartError};
 use ringdove::wire::{Answer, FailureCode, Level, Question, Status};
 use tempfile::TempDir;
 
-use tools::free_addr;
+use tools::{TIMEOUT, client_options, free_addr, node_options};
 
-/// Longer than anything here takes on a machine that is merely slow.
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Retries `ask` until it succeeds, and panics after [`TIMEOUT`].
+/// Waits for the cluster to converge: repeats `ask` until it succeeds, and panics after [`TIMEOUT`].
+/// It is not for requests that must succeed at once, whose errors it would hide.
 fn eventually<T>(what: &str, mut ask: impl FnMut() -> Result<T, String>) -> T {
     let end = Instant::now() + TIMEOUT;
     loop {
@@ -76,6 +72,28 @@ fn eventually<T>(what: &str, mut ask: impl FnMut() -> Result<T, String>) -> T {
             Err(_) => std::thread::sleep(Duration::from_millis(5)),
         }
     }
+}
+
+/// Starts a node once, for a test that expects an error.
+fn try_start(config: NodeConfig) -> Result<Node, StartError> {
+    Node::start_with(config, node_options())
+}
+
+fn start_node(config: NodeConfig) -> Node {
+    start_node_with(&config, &node_options())
+}
+
+/// Starts a node as soon as its port and its directory are free. A process that another test is
+/// starting holds copies of this one's descriptors until its `exec`, also those of a stopped node.
+fn start_node_with(config: &NodeConfig, options: &NodeOptions) -> Node {
+    eventually("a node starts", || match Node::start_with(config.clone(), options.clone()) {
+        Err(
+            held @ (StartError::Listen { .. }
+            | StartError::CopyInUse { .. }
+            | StartError::Directory(DirectoryError::InUse { .. })),
+        ) => Err(held.to_string()),
+        started => Ok(started.unwrap()),
+    })
 }
 
 /// Nodes that found a cluster together.
@@ -98,23 +116,21 @@ impl Cluster {
 
     /// Like [`Cluster::start`], but without a protocol switch, so that the index stays in memory.
     fn start_unswitched(shards: &[u16]) -> Self {
-        let mut options = NodeOptions::default();
+        let mut options = node_options();
         options.hold_protocol = true;
         Cluster::start_as(shards, tempfile::tempdir().unwrap(), None, options)
     }
 
     fn start_in(shards: &[u16], directory: TempDir, secrets: Option<PathBuf>) -> Self {
-        Cluster::start_as(shards, directory, secrets, NodeOptions::default())
+        Cluster::start_as(shards, directory, secrets, node_options())
     }
 
     fn start_as(
         shards: &[u16],
         directory: TempDir,
         secrets: Option<PathBuf>,
-        mut options: NodeOptions,
+        options: NodeOptions,
     ) -> Self {
-        // A node alone waits for no peer, so a timeout would only say that the machine is busy.
-        options.default_timeout = (shards.len() == 1).then_some(Duration::from_secs(60));
         // `RUST_LOG=debug` shows what the nodes say while a test runs.
         let _ = env_logger::builder().is_test(true).try_init();
         let addrs: Vec<_> = shards.iter().map(|_| free_addr()).collect();
@@ -156,10 +172,7 @@ impl Cluster {
     }
 
     fn start_node_as(&mut self, node: usize, config: &NodeConfig) {
-        let started = eventually("a node starts", || {
-            Node::start_with(config.clone(), self.options.clone()).map_err(|it| it.to_string())
-        });
-        self.nodes[node] = Some(started);
+        self.nodes[node] = Some(start_node_with(config, &self.options));
     }
 
     /// Starts one more node, which joins automatically.
@@ -171,7 +184,7 @@ impl Cluster {
     }
 
     fn client(&self, node: usize) -> Client {
-        let (endpoint, options) = ([self.addrs[node].to_string()], ClientOptions::default());
+        let (endpoint, options) = ([self.addrs[node].to_string()], client_options());
         let Some(secrets) = &self.secrets else {
             return rt::block_on(Client::connect(&endpoint, options)).unwrap();
         };
@@ -205,14 +218,10 @@ fn key(name: &str) -> Key {
     Key::new("default", name.as_bytes()).unwrap()
 }
 
-/// Retries the same write until it succeeds.
+/// Writes a value without replacing any other.
 fn put(client: &Client, name: &str, value: &str, level: Level) {
-    let key = key(name);
-    eventually("a put succeeds", || {
-        let put = client.put(&key, value.to_owned()).blind().level(level);
-        let operation = u128::from(Token::of(&key).0);
-        rt::block_on(put.operation(operation).send()).map_err(|error| error.to_string())
-    });
+    let put = client.put(&key(name), value.to_owned()).blind().level(level);
+    rt::block_on(put.send()).unwrap_or_else(|error| panic!("the put of {name}: {error}"));
 }
 
 fn get(client: &Client, name: &str, level: Level) -> Result<GetResponse, ClientError> {
@@ -244,9 +253,7 @@ fn one_node_keeps_what_it_acknowledged_over_kills_and_stops() {
         cluster.start_node(0);
         let client = cluster.client(0);
         for number in 0..100 {
-            let got = eventually("a get succeeds", || {
-                get(&client, &format!("k{number}"), Level::Quorum).map_err(|e| e.to_string())
-            });
+            let got = get(&client, &format!("k{number}"), Level::Quorum).unwrap();
             let expected = if number == 7 { vec![] } else { vec![format!("v{number}")] };
             assert_eq!(values(&got), expected);
         }

@@ -19,23 +19,17 @@ fn start_with_small_cache(cluster: &mut Cluster, node: usize) {
 }
 
 pub fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {
-    eventually("every shard answers", || {
-        let page = Http::to(cluster.addrs[node]).ask("GET /metrics", &[], b"").text();
-        let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        value.and_then(|it| it.parse().ok()).ok_or(page)
-    })
+    let page = Http::to(cluster.addrs[node]).ask("GET /metrics", &[], b"").text();
+    let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    value.and_then(|it| it.parse().ok()).unwrap_or_else(|| panic!("no {name} in {page}"))
 }
 
-/// Runs a command for each key, which must give `expected`. On a loaded machine some time out, so
-/// the commands must be safe to repeat.
+/// Runs a command for each key, which must give `expected`.
 fn for_each_key(redis: &mut Redis, command: &str, expected: impl Fn(usize) -> Option<Reply>) {
     for chunk in Vec::from_iter(0..KEYS).chunks(200) {
         let lines = Vec::from_iter(chunk.iter().map(|it| command.replace('#', &it.to_string())));
-        let replies = eventually("no request times out", || {
-            let replies = redis.pipeline(&lines);
-            let error = replies.iter().find(|it| matches!(it, Reply::Error(_))).map(Reply::text);
-            error.map_or(Ok(replies), Err)
-        });
+        let replies = redis.pipeline(&lines);
+        assert_eq!(replies.iter().find(|it| matches!(it, Reply::Error(_))), None);
         for (number, reply) in chunk.iter().zip(replies) {
             assert!(
                 expected(*number).is_none_or(|it| it == reply),
@@ -46,6 +40,7 @@ fn for_each_key(redis: &mut Redis, command: &str, expected: impl Fn(usize) -> Op
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn a_cluster_keeps_more_keys_than_its_caches_over_kills_stops_and_a_join() {
     let mut cluster = Cluster::start(&[1, 2, 1]);
     for node in 0..3 {
@@ -68,13 +63,8 @@ fn a_cluster_keeps_more_keys_than_its_caches_over_kills_stops_and_a_join() {
     let number = |number: usize| Some(Reply::bulk(&number.to_string()));
     for_each_key(&mut redis, "GET string:#", number);
     for_each_key(&mut redis, "HGET hash:# b", number);
-    // The join may still be going on, and on a loaded machine a list can time out.
     for (pattern, count) in [("*", 2 * KEYS), ("hash:*", KEYS), ("string:19?", 10)] {
-        let listed =
-            eventually("every member answers", || match redis.ask(&format!("KEYS {pattern}")) {
-                Reply::Error(why) => Err(why),
-                keys => Ok(keys),
-            });
+        let listed = redis.ask(&format!("KEYS {pattern}"));
         assert_eq!(listed.items().len(), count, "{pattern}");
     }
     assert!(metric(&cluster, 0, "ringdove_key_cache_misses_total") > 0);

@@ -7,6 +7,7 @@ use std::process::Command;
 use super::Cluster;
 use super::http::Http;
 use super::tools::{installed, output_of};
+use crate::tools::environment;
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tools/monitoring")
@@ -49,7 +50,10 @@ fn monitoring_scrapes_a_cluster_with_a_secret_as_its_readme_says() {
     let shell = |script: &str| {
         let script = format!("umask 077; ringdove() {{ \"$RINGDOVE\" \"$@\"; }}; {script}");
         let mut shell = Command::new("sh");
-        shell.env("RINGDOVE", env!("CARGO_BIN_EXE_ringdove")).current_dir(&work);
+        shell
+            .env("RINGDOVE", env!("CARGO_BIN_EXE_ringdove"))
+            .current_dir(&work)
+            .envs(environment());
         output_of(shell.args(["-ec", &script]))
     };
     let readme = std::fs::read_to_string(folder().join("README.md")).unwrap();

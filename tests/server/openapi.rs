@@ -5,11 +5,12 @@ use std::path::Path;
 use std::process::Command;
 
 use regex_lite::Regex;
-use ringdove::server::{Node, NodeConfig};
+use ringdove::server::NodeConfig;
 
 use super::http::Http;
 use super::tools::{installed, output_of};
 use super::{Cluster, free_addr};
+use crate::start_node;
 
 /// Texts for each parameter of a write that has a pattern, separated by `|`. Some are valid and
 /// some are not.
@@ -68,7 +69,7 @@ fn openapi_describes_what_a_node_does() {
         pages: Some(directory.path().to_owned()),
         ..NodeConfig::new(directory.path().join("n"))
     };
-    let node = Node::start(config).unwrap();
+    let node = start_node(config);
     let settings = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/openapi");
     let url = format!("http://{}", node.addr());
     let examples = if super::histories::all() { "25" } else { "5" };

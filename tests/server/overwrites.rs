@@ -5,20 +5,13 @@ use ringdove::client::Client;
 use ringdove::rt;
 use ringdove::wire::Level;
 
-use super::{Cluster, eventually, get, key, values};
+use super::{Cluster, get, key, values};
 
 const KEYS: usize = 40;
 
-/// An overwrite that is retried only after errors that had no effect.
 fn overwrite(client: &Client, name: &str, value: &str) {
     let key = key(name);
-    eventually("a put succeeds", || {
-        let ended = rt::block_on(client.put(&key, value.to_owned()).send());
-        ended.map(drop).map_err(|error| {
-            assert!(!error.may_have_applied(), "{error}");
-            error.to_string()
-        })
-    });
+    rt::block_on(client.put(&key, value.to_owned()).send()).unwrap();
 }
 
 #[test]

@@ -5,13 +5,15 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
-use ringdove::client::{Client, ClientOptions};
+use ringdove::client::Client;
 use ringdove::rt;
 use ringdove::wire::{Answer, MemberInfo, Question, RingInfo};
 
 use super::eventually;
+use crate::tools::client_options;
+use crate::tools::ringdove_command;
 
 /// A node in a process of its own. Killed when it is dropped.
 pub struct Peer {
@@ -22,7 +24,7 @@ pub struct Peer {
 impl Peer {
     pub fn start(data: &Path, name: &str, addr: SocketAddr, seeds: &[SocketAddr]) -> Self {
         let seeds = seeds.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(",");
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringdove"));
+        let mut command = ringdove_command();
         command.args(["start", "--name", name, "--shards", "2", "--seeds", &seeds]);
         command.arg("--listen").arg(addr.to_string());
         command.arg("--data").arg(data.join(name)).arg("--pages").arg(data);
@@ -38,7 +40,7 @@ impl Peer {
 
     /// The output of a command that succeeds.
     pub fn command(&self, words: &[&str]) -> Result<String, String> {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringdove"));
+        let mut command = ringdove_command();
         command.args(words).arg("--endpoint").arg(self.addr.to_string()).stdin(Stdio::null());
         let output = command.output().unwrap();
         if output.status.success() {
@@ -51,19 +53,17 @@ impl Peer {
     pub fn client(&self) -> Client {
         let endpoint = [self.addr.to_string()];
         eventually("a node answers", || {
-            rt::block_on(Client::connect(&endpoint, ClientOptions::default()))
+            rt::block_on(Client::connect(&endpoint, client_options()))
                 .map_err(|error| error.to_string())
         })
     }
 
     pub fn members(&self) -> Vec<MemberInfo> {
         let client = self.client();
-        eventually("a node lists the members", || {
-            match rt::block_on(client.ask(Question::Members)).map_err(|error| error.to_string())? {
-                Answer::Members(members) => Ok(members),
-                other => Err(format!("{other:?} is no list of members")),
-            }
-        })
+        match rt::block_on(client.ask(Question::Members)).unwrap() {
+            Answer::Members(members) => members,
+            other => panic!("{other:?} is no list of members"),
+        }
     }
 
     pub fn ring(&self) -> Result<RingInfo, String> {

@@ -9,6 +9,7 @@ use ringdove::rt::block_on;
 use super::http::{Answer, Http};
 use super::redis::{Redis, Reply, encoded};
 use super::{Cluster, eventually, get, key, values};
+use crate::tools::ringdove_command;
 
 impl Cluster {
     /// Sets a policy at the last node, and waits until all nodes have it.
@@ -232,7 +233,7 @@ fn a_read_that_cannot_know_is_not_advised_to_be_available() {
             &[("content-type", "application/x-ndjson")],
             format!(r#"{{"op":"get","key":"{name}"}}"#).as_bytes(),
         );
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ringdove"));
+        let mut command = ringdove_command();
         command.args(["get", &name, "-b", bucket, "--endpoint", &cluster.addrs[0].to_string()]);
         let command = command.args(flag.then_some("--available")).output().unwrap();
         for text in [single.text(), batch.text(), String::from_utf8(command.stderr).unwrap()] {

@@ -32,10 +32,14 @@ use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use ringdove::server::{Fronts, Node, NodeConfig};
+use ringdove::server::{Fronts, NodeConfig};
 use ringdove::wire::{Answer, Level, Question};
 
 use super::{Cluster, TIMEOUT, eventually, free_addr, get, key, put, values};
+use crate::start_node;
+use crate::tools::client_options;
+use crate::tools::output_of;
+use crate::tools::ringdove_command;
 
 /// A reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,12 +80,9 @@ impl Reply {
 
 /// Runs `ringdove bucket`, which returns when the members have the change.
 fn bucket(cluster: &Cluster, words: &str) {
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_ringdove"));
+    let mut command = ringdove_command();
     command.args(["--endpoint", &cluster.addrs[0].to_string(), "bucket"]).args(words.split(' '));
-    eventually("a setting changes", || {
-        let output = command.output().unwrap();
-        output.status.success().then_some(()).ok_or(format!("{output:?}"))
-    });
+    output_of(&mut command);
 }
 
 /// Turns keyspace notifications on for all buckets.
@@ -89,12 +90,7 @@ fn turn_on_events(cluster: &Cluster, classes: &str) {
     // Each node is asked, because on a busy machine one may hear of the change late.
     for addr in &cluster.addrs {
         let mut redis = Redis::to(*addr);
-        eventually("events are turned on", || {
-            match redis.ask(&format!("CONFIG SET notify-keyspace-events {classes}")) {
-                Reply::Simple(_) => Ok(()),
-                other => Err(format!("{other:?}")),
-            }
-        });
+        assert_eq!(redis.ask(&format!("CONFIG SET notify-keyspace-events {classes}")).text(), "OK");
     }
 }
 
@@ -476,7 +472,7 @@ fn a_closed_front_says_so_in_the_language_of_the_caller() {
             pages: Some(directory.path().to_owned()),
             ..NodeConfig::new(directory.path().join(format!("{fronts:?}")))
         };
-        Node::start(config).unwrap()
+        start_node(config)
     };
     let closed = start(Fronts { native: false, http: false, redis: false });
     let refused = Redis::to(closed.addr()).ask("PING").text();
@@ -484,7 +480,7 @@ fn a_closed_front_says_so_in_the_language_of_the_caller() {
     let answer = super::http::Http::to(closed.addr()).ask("GET /", &[], b"");
     assert_eq!(answer.status, 403, "{answer:?}");
     let endpoint = [closed.addr().to_string()];
-    let options = ringdove::client::ClientOptions::default();
+    let options = client_options();
     let refused = ringdove::rt::block_on(ringdove::client::Client::connect(&endpoint, options));
     assert!(refused.unwrap_err().to_string().contains("takes no clients of the native protocol"));
 

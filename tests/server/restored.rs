@@ -5,10 +5,12 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use ringdove::rt;
-use ringdove::server::{Node, NodeConfig, StartError};
+use ringdove::server::{NodeConfig, StartError};
 use ringdove::wire::{Answer, Finding, Level, Question};
 
 use super::{Cluster, eventually, get, put, values};
+use crate::start_node;
+use crate::try_start;
 
 impl Cluster {
     fn kill_all(&mut self) {
@@ -27,9 +29,7 @@ impl Cluster {
 
     /// Starts a node with other settings.
     fn start_with(&mut self, node: usize, change: impl Fn(NodeConfig) -> NodeConfig) {
-        let started = eventually("a node starts", || {
-            Node::start(change(self.config(node))).map_err(|error| error.to_string())
-        });
+        let started = start_node(change(self.config(node)));
         self.nodes[node] = Some(started);
     }
 
@@ -138,19 +138,19 @@ fn a_restore_detection_file_that_is_merely_old_changes_nothing() {
     cluster.kill_all();
     let elsewhere = cluster.directory.path().join("elsewhere");
     fs::create_dir(&elsewhere).unwrap();
-    for _ in 0..2 {
+    for name in ["first", "second"] {
         let pages = || Some(elsewhere.clone());
         (0..3).for_each(|node| {
             cluster.start_with(node, |config| NodeConfig { pages: pages(), ..config });
         });
         cluster.wait_until_whole();
-        put(&cluster.client(0), "there", "there", Level::All);
+        put(&cluster.client(0), name, name, Level::All);
         cluster.kill_all();
     }
     (0..3).for_each(|node| cluster.start_node(node));
     cluster.wait_until_whole();
     assert_eq!(ids(&cluster), before);
-    cluster.has_all(&["there"]);
+    cluster.has_all(&["first", "second"]);
 }
 
 #[test]
@@ -162,11 +162,11 @@ fn a_restore_detection_file_that_cannot_be_used_is_an_error_only_where_its_place
         listen: ([127, 0, 0, 1], 0).into(),
         ..NodeConfig::new(cluster.directory.path().join("other"))
     };
-    let refused = Node::start(config.clone()).unwrap_err();
+    let refused = try_start(config.clone()).unwrap_err();
     assert!(matches!(refused, StartError::Page { .. }), "{refused:?}");
     fs::create_dir(&no_place).unwrap();
     fs::set_permissions(&no_place, fs::Permissions::from_mode(0o700)).unwrap();
-    Node::start(config).unwrap().stop();
+    start_node(config).stop();
 }
 
 #[test]

@@ -5,10 +5,12 @@ use std::process::Command;
 
 use ringdove::client::ClientError;
 use ringdove::rt;
-use ringdove::server::{Node, NodeConfig, StartError};
+use ringdove::server::{NodeConfig, StartError};
 use ringdove::wire::{Answer, FailureCode, Level, Question};
 
 use super::{Cluster, eventually, get, put, values};
+use crate::start_node;
+use crate::try_start;
 
 impl Cluster {
     pub(super) fn kill(&mut self, node: usize) {
@@ -96,7 +98,7 @@ fn a_node_that_learns_of_its_rollback_takes_a_new_id_at_its_next_start() {
     fs::create_dir(&pages).unwrap();
     let start = |cluster: &mut Cluster| {
         let config = || NodeConfig { pages: Some(pages.clone()), ..cluster.config(2) };
-        let node = eventually("n2 starts", || Node::start(config()).map_err(|e| e.to_string()));
+        let node = start_node(config());
         cluster.nodes[2] = Some(node);
     };
     start(&mut cluster);
@@ -179,13 +181,12 @@ fn a_damaged_log_is_salvaged_when_that_is_asked_for_and_the_peers_bring_the_rest
     // The damage is in the body of the first batch, which later batches record as durable.
     bytes[60] ^= 1;
     fs::write(&segment, &bytes).unwrap();
-    let refused = Node::start(cluster.config(2)).unwrap_err();
+    let refused = try_start(cluster.config(2)).unwrap_err();
     assert!(matches!(refused, StartError::Store { shard: 0, .. }), "{refused:?}");
     assert!(!shard.with_extension("damaged-1").exists(), "nothing is replaced unasked");
 
     let salvaging = || NodeConfig { salvage: true, ..cluster.config(2) };
-    let salvaged =
-        eventually("n2 starts", || Node::start(salvaging()).map_err(|error| error.to_string()));
+    let salvaged = start_node(salvaging());
     let kept = fs::read(shard.with_extension("damaged-1").join("00000001.seg")).unwrap();
     assert_eq!(kept, bytes, "the damaged log is kept as it was");
     cluster.nodes[2] = Some(salvaged);

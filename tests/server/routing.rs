@@ -18,19 +18,19 @@ fn client_frames(cluster: &Cluster) -> Vec<u64> {
 }
 
 /// Writes all keys, and returns how many of the requests each node has got.
-fn write_all(cluster: &Cluster, client: &Client, value: &str) -> Result<Vec<u64>, String> {
+fn write_all(cluster: &Cluster, client: &Client, value: &str) -> Vec<u64> {
     let before = client_frames(cluster);
     for number in 0..KEYS {
         let put = client.put(&key(&format!("k{number}")), value.to_owned());
-        block_on(put.send()).map_err(|error| error.to_string())?;
+        block_on(put.send()).unwrap();
     }
-    Ok(client_frames(cluster).iter().zip(before).map(|(now, before)| now - before).collect())
+    client_frames(cluster).iter().zip(before).map(|(now, before)| now - before).collect()
 }
 
 /// Writes until these nodes get requests from the client.
 pub(super) fn until_routed_to(cluster: &Cluster, client: &Client, nodes: &[usize]) {
     eventually("requests go to the replicas", || {
-        let got = write_all(cluster, client, "warm")?;
+        let got = write_all(cluster, client, "warm");
         let is_routed = nodes.iter().all(|node| got[*node] > 0);
         if is_routed { Ok(()) } else { Err(format!("{got:?}")) }
     });
@@ -46,13 +46,13 @@ fn assert_all_have(client: &Client, value: &str) {
 fn a_busy_client_goes_to_the_replicas_and_follows_the_ring() {
     let mut cluster = Cluster::start(&[1, 1, 2, 1]);
     let client = cluster.client(0);
-    assert_eq!(write_all(&cluster, &client, "first").unwrap()[1..], [0; 3], "a short job");
+    assert_eq!(write_all(&cluster, &client, "first")[1..], [0; 3], "a short job");
     until_routed_to(&cluster, &client, &[1, 2, 3]);
-    assert!(write_all(&cluster, &client.endpoints_only(), "v").unwrap()[0] >= KEYS as u64);
+    assert!(write_all(&cluster, &client.endpoints_only(), "v")[0] >= KEYS as u64);
     cluster.add_node(1);
     // Only the client asks the new node for anything.
     until_routed_to(&cluster, &client, &[4]);
-    write_all(&cluster, &client, "last").unwrap();
+    write_all(&cluster, &client, "last");
     assert_all_have(&client, "last");
 }
 
@@ -64,7 +64,7 @@ fn a_client_stays_in_the_zone_of_its_endpoint() {
     let west = |member: &str| ProposedChange::Zone { member: member.into(), zone: "west".into() };
     let changes = vec![west("n0"), west("n1")];
     block_on(client.ask(Question::Change { basis: String::new(), changes })).unwrap();
-    eventually("requests go only to the west", || match write_all(&cluster, &client, "v")?[..] {
+    eventually("requests go only to the west", || match write_all(&cluster, &client, "v")[..] {
         [_, (1..), 0, 0, 0, 0] => Ok(()),
         ref got => Err(format!("{got:?}")),
     });
@@ -116,7 +116,7 @@ fn the_endpoint_takes_over_from_a_replica_that_is_cut_off_or_gone() {
     cluster.nodes[3].take().unwrap().kill();
     assert_all_have(&client, "split");
     [0, 1, 2, 4].into_iter().for_each(|node| cluster.wait_for_up(node, 4));
-    write_all(&cluster, &client, "gone").unwrap();
+    write_all(&cluster, &client, "gone");
     assert_all_have(&client, "gone");
     assert_eq!(client.node().unwrap().name, "n0");
 }

@@ -4,11 +4,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ringdove::rt;
-use ringdove::server::{Node, NodeConfig, NodeOptions, StartError, back_up, verify};
+use ringdove::server::{Node, NodeConfig, StartError, back_up, verify};
 use ringdove::storage::StoreError;
 use ringdove::wire::{Answer, Level, Question};
 
 use super::{Cluster, eventually, free_addr, get, put, values};
+use crate::start_node;
+use crate::tools::node_options;
+use crate::try_start;
 
 /// Flips a bit in the body of a log's first batch, which later batches record as durable. Returns
 /// the damaged segment.
@@ -69,7 +72,7 @@ impl Cluster {
 fn refusal(config: NodeConfig) -> String {
     let segment = config.data.join("shard-0/00000001.seg");
     let (data, before) = (config.data.clone(), fs::read(&segment).unwrap());
-    let mut options = NodeOptions::default();
+    let mut options = node_options();
     options.replica_wait = Some(std::time::Duration::from_secs(1));
     let refused = Node::start_with(config, options).unwrap_err();
     let StartError::Store { shard: 0, why: StoreError::Damaged { file, why, .. } } = refused else {
@@ -133,13 +136,12 @@ fn a_salvage_that_a_crash_interrupted_is_finished_by_the_next_start() {
     let lock = data.join("shard-1/lock");
     fs::remove_file(&lock).unwrap();
     fs::create_dir(&lock).unwrap();
-    assert!(matches!(Node::start(config.clone()), Err(StartError::Directory(_))));
+    assert!(matches!(try_start(config.clone()), Err(StartError::Directory(_))));
     fs::remove_dir(&lock).unwrap();
     assert_eq!(set_aside(&data), ["shard-0.damaged-1"]);
     // A crash between the two renames leaves this.
     fs::rename(data.join("shard-0"), data.join("shard-0.salvage")).unwrap();
-    let node =
-        eventually("it starts", || Node::start(config.clone()).map_err(|why| why.to_string()));
+    let node = start_node(config.clone());
     assert_ne!(node.id(), before);
     cluster.nodes[1] = Some(node);
     cluster.is_repaired(1);
@@ -153,7 +155,7 @@ fn a_node_without_another_replica_waits_for_a_person() {
     alone.kill(0);
     damage(&alone.data(0));
     assert!(refusal(alone.config(0)).contains("has no other replica"));
-    Node::start(NodeConfig { salvage: true, ..alone.config(0) }).unwrap().stop();
+    start_node(NodeConfig { salvage: true, ..alone.config(0) }).stop();
     assert_eq!(set_aside(&alone.data(0)), ["shard-0.damaged-1"]);
 }
 
@@ -203,14 +205,14 @@ fn a_damaged_last_batch_of_the_only_copy_waits_for_a_person() {
     let data = alone.data(0);
     let before = fs::read(data.join("shard-0/00000001.seg")).unwrap();
     for config in [alone.config(0), rebooted.clone()] {
-        let refused = Node::start(config).unwrap_err().to_string();
+        let refused = try_start(config).unwrap_err().to_string();
         assert!(refused.contains("it was synced, as node.note says"), "{refused}");
         assert!(refused.contains("has no other replica"), "{refused}");
     }
     assert_eq!(verify(&data).unwrap().damage.len(), 1, "the refused starts keep the evidence");
     let refused = back_up(&data, &alone.path("backup")).unwrap_err().to_string();
     assert!(refused.contains("does not match its checksum"), "{refused}");
-    alone.nodes[0] = Some(Node::start(NodeConfig { salvage: true, ..rebooted }).unwrap());
+    alone.nodes[0] = Some(start_node(NodeConfig { salvage: true, ..rebooted }));
     assert!(fs::read(data.join("shard-0.damaged-1/00000001.seg")).unwrap() == before);
     alone.is_repaired(0);
 }
@@ -219,7 +221,7 @@ fn a_damaged_last_batch_of_the_only_copy_waits_for_a_person() {
 fn a_member_repairs_a_damaged_last_batch_by_itself() {
     let mut cluster = Cluster::start(&[1, 1]);
     let rebooted = cluster.damage_last_batch(1, Node::stop);
-    cluster.nodes[1] = Some(Node::start(rebooted).unwrap());
+    cluster.nodes[1] = Some(start_node(rebooted));
     assert_eq!(set_aside(&cluster.data(1)), ["shard-0.damaged-1"]);
     cluster.is_repaired(1);
     assert_eq!(values(&get(&cluster.client(1), "last", Level::All).unwrap()), [LAST]);
@@ -230,7 +232,7 @@ fn the_torn_tail_of_a_crash_or_of_a_restored_copy_is_cut() {
     for (end, restored) in [(Node::kill as fn(Node), false), (Node::stop, true)] {
         let mut alone = Cluster::start(&[1]);
         let rebooted = alone.damage_last_batch(0, end);
-        alone.nodes[0] = Some(Node::start(NodeConfig { restored, ..rebooted }).unwrap());
+        alone.nodes[0] = Some(start_node(NodeConfig { restored, ..rebooted }));
         assert_eq!(set_aside(&alone.data(0)), [""; 0]);
         alone.is_repaired(0);
     }
@@ -242,6 +244,6 @@ fn a_log_that_was_moved_away_is_no_damage() {
     alone.fill();
     alone.nodes[0].take().unwrap().stop();
     fs::rename(alone.data(0).join("shard-0"), alone.path("elsewhere")).unwrap();
-    Node::start(alone.config(0)).unwrap().stop();
+    start_node(alone.config(0)).stop();
     assert_eq!(set_aside(&alone.data(0)), [""; 0]);
 }

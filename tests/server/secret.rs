@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, ClientError, ClientOptions};
+use ringdove::client::{Client, ClientError};
 use ringdove::rt;
 use ringdove::security::{
     ClusterSecret, Credentials, Grant, Role, Secrets, Token, authority_pem, number_text,
@@ -28,6 +28,10 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tempfile::TempDir;
 
 use super::{Cluster, TIMEOUT, eventually, get, key, put, values};
+use crate::start_node;
+use crate::tools::client_options;
+use crate::tools::real_deadlines;
+use crate::try_start;
 
 /// Writes a file that only this user can read.
 fn private(path: &Path, text: &str) {
@@ -55,7 +59,7 @@ fn token(secret: &ClusterSecret, role: Role, buckets: &str) -> Token {
 
 fn connect(at: SocketAddr, token: &Token) -> Result<Client, ClientError> {
     let credentials = Credentials::from(token.clone());
-    rt::block_on(Client::connect_with(&[at.to_string()], ClientOptions::default(), credentials))
+    rt::block_on(Client::connect_with(&[at.to_string()], client_options(), credentials))
 }
 
 fn pem(label: &str, bytes: &[u8]) -> String {
@@ -135,7 +139,7 @@ fn a_node_without_the_secret_cannot_join_or_gossip() {
             secret_file,
             ..NodeConfig::new(directory.path().join(name))
         };
-        Node::start(config).unwrap()
+        start_node(config)
     });
     // Longer than a member needs to join.
     std::thread::sleep(Duration::from_secs(3));
@@ -190,7 +194,8 @@ fn a_revoked_token_ends_open_connections() {
     let cluster = safe(&[2, 1], &secret);
     let (revoked, other) = (token(&secret, Role::Write, "*"), token(&secret, Role::Write, "*"));
     let clients = [&revoked, &other].map(|token| connect(cluster.addrs[0], token).unwrap());
-    clients.iter().for_each(|client| put(client, "k", "v", Level::Quorum));
+    put(&clients[0], "before", "v", Level::Quorum);
+    put(&clients[1], "k", "v", Level::Quorum);
     let number = revoked.claims().unwrap().number;
     let revoke = Question::Change {
         basis: String::new(),
@@ -239,7 +244,7 @@ fn a_secret_is_turned_on_and_changed_node_by_node() {
     // Open connections are closed, too, once the way in which they authenticated is no longer
     // accepted.
     let at = cluster.addrs[0].to_string();
-    let plain = rt::block_on(Client::connect(&[at], ClientOptions::default())).unwrap();
+    let plain = rt::block_on(Client::connect(&[at], client_options())).unwrap();
     let with_old = connect(cluster.addrs[0], &token(&old, Role::Read, "*")).unwrap();
     let ends = |client: &Client| {
         eventually("an open connection ends", || match get(client, "before-0", Level::One) {
@@ -412,9 +417,7 @@ fn the_wire_shows_no_key_no_value_and_no_token() {
         let (at, seen) = recorder(cluster.addrs[0]);
         let client = match is_safe {
             true => connect(at, &token(&secret, Role::Write, "*")).unwrap(),
-            false => {
-                rt::block_on(Client::connect(&[at.to_string()], ClientOptions::default())).unwrap()
-            }
+            false => rt::block_on(Client::connect(&[at.to_string()], client_options())).unwrap(),
         };
         put(&client, words[0], words[1], Level::One);
         assert_eq!(values(&get(&client, words[0], Level::One).unwrap()), [words[1]]);
@@ -433,13 +436,13 @@ fn a_node_that_everybody_can_use_says_so() {
     let listen = super::free_addr();
     // An address that is reserved for documentation. Without seeds the node sends nothing.
     let advertise = SocketAddr::from(([192, 0, 2, 1], listen.port()));
-    let node = Node::start(NodeConfig {
+    let node = try_start(NodeConfig {
         listen,
         advertise: Some(advertise),
         pages: Some(directory.path().to_owned()),
         ..NodeConfig::new(directory.path().join("n"))
     });
-    let client = rt::block_on(Client::connect(&[listen.to_string()], ClientOptions::default()));
+    let client = rt::block_on(Client::connect(&[listen.to_string()], client_options()));
     let Answer::Status(status) = rt::block_on(client.unwrap().ask(Question::Status)).unwrap()
     else {
         panic!("no status");
@@ -474,8 +477,8 @@ fn a_certificate_of_ones_own_is_shown_by_name_and_read_again() {
         tls_key: Some(tls_key.clone()),
         ..NodeConfig::new(directory.path().join("n"))
     };
-    assert!(Node::start(NodeConfig { tls_key: None, ..config.clone() }).is_err());
-    let node = Node::start(config).unwrap();
+    assert!(try_start(NodeConfig { tls_key: None, ..config.clone() }).is_err());
+    let node = start_node(config);
     let shown = |trusted: &CertificateDer<'static>| {
         let mut roots = RootCertStore::empty();
         roots.add(trusted.clone()).unwrap();
@@ -495,6 +498,7 @@ fn a_certificate_of_ones_own_is_shown_by_name_and_read_again() {
 
 #[test]
 fn a_caller_without_a_token_gets_little_time_and_little_room() {
+    let _real = real_deadlines();
     let secret = ClusterSecret::random();
     let cluster = safe(&[1], &secret);
     let at = cluster.addrs[0];

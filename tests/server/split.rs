@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde_json::Value;
 
 use super::eventually;
+use crate::tools::environment;
 
 /// The number of keys that exist before the split, and that each side writes during it.
 const KEYS: usize = 60;
@@ -78,6 +79,7 @@ impl Town {
     fn start_with(&mut self, node: usize, data: &Path, flags: &[&str]) {
         let seeds: Vec<String> = (0..3).map(|seed| format!("{}:7400", Town::addr(seed))).collect();
         let mut command = Command::new("ip");
+        command.envs(environment());
         command.args(["netns", "exec", &self.node(node), env!("CARGO_BIN_EXE_ringdove"), "start"]);
         command.args(["--name", &format!("n{node}"), "--seeds", &seeds.join(",")]);
         command.args(["--listen", &format!("{}:7400", Town::addr(node))]);
@@ -88,6 +90,7 @@ impl Town {
 
     fn output(&self, node: usize, words: &[&str]) -> Output {
         let mut command = Command::new("ip");
+        command.envs(environment());
         command.args(["netns", "exec", &self.node(node), env!("CARGO_BIN_EXE_ringdove")]);
         command.args(words).arg("--endpoint").arg(format!("{}:7400", Town::addr(node)));
         command.stdin(Stdio::null()).output().unwrap()
@@ -147,7 +150,7 @@ impl Town {
     }
 
     fn put(&self, node: usize, key: &str, level: &str) {
-        eventually("a put succeeds", || self.run(node, &["put", key, key, "-w", level]).map(drop));
+        self.run(node, &["put", key, key, "-w", level]).unwrap();
     }
 
     fn holds(&self, node: usize, key: &str, level: &str) {

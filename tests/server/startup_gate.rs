@@ -4,11 +4,12 @@ use std::time::{Duration, Instant};
 
 use ringdove::client::{Client, ClientError, ClientOptions};
 use ringdove::rt;
-use ringdove::server::{Node, NodeConfig};
+use ringdove::server::NodeConfig;
 use ringdove::wire::{Answer, FailureCode, Level, PartitionInfo, Question};
 
 use super::redis::{Redis, Reply};
 use super::{Cluster, TIMEOUT, eventually, free_addr, get, key, put, values};
+use crate::start_node;
 
 #[test]
 fn the_first_client_of_a_restarted_member_is_served() {
@@ -82,7 +83,7 @@ fn a_node_that_says_it_serves_takes_the_next_request() {
         let directory = tempfile::tempdir().unwrap();
         let (data, pages) = (directory.path().join("data"), Some(directory.path().to_owned()));
         let config = NodeConfig { listen: free_addr(), pages, ..NodeConfig::new(data) };
-        let node = Node::start(config).unwrap();
+        let node = start_node(config);
         let mut redis = Redis::to(node.addr());
         let until = Instant::now() + TIMEOUT;
         while !node.is_serving() {

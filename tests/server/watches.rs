@@ -3,10 +3,11 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, ClientOptions, KeyWatch, Level, Version, Versioned};
+use ringdove::client::{Client, KeyWatch, Level, Version, Versioned};
 use ringdove::rt::{self, block_on};
 
 use crate::http::Http;
+use crate::tools::client_options;
 use crate::{Cluster, TIMEOUT, eventually, key};
 
 impl Cluster {
@@ -26,13 +27,14 @@ impl Cluster {
     pub fn client_of_all(&self, node: usize) -> Client {
         let mut endpoints = Vec::from_iter(self.addrs.iter().map(ToString::to_string));
         endpoints.rotate_left(node);
-        block_on(Client::connect(&endpoints, ClientOptions::default())).unwrap()
+        block_on(Client::connect(&endpoints, client_options())).unwrap()
     }
 
     /// Waits until this many requests wait for a change in the shards of a node.
     pub fn await_watchers(&self, node: usize, count: usize) {
         // A wait ends by itself after a minute, so `TIMEOUT` is too long.
-        let (end, line) = (Instant::now() + TIMEOUT / 2, format!("ringdove_watchers {count}\n"));
+        let end = Instant::now() + std::time::Duration::from_secs(45);
+        let line = format!("ringdove_watchers {count}\n");
         while !Http::to(self.addrs[node]).ask("GET /metrics", &[], b"").text().contains(&line) {
             assert!(Instant::now() < end, "the metrics lack {line}");
             thread::sleep(Duration::from_millis(10));

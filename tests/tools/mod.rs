@@ -1,14 +1,77 @@
-//! Helpers for the tests with real processes: free ports, and third-party programs.
+//! Helpers for the tests with real processes: deadlines, free ports, and third-party programs.
 //!
 //! `.ci/programs` installs those programs; no test does.
 
 #![allow(dead_code, reason = "no test binary that includes this file needs all of it")]
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
+use std::time::Duration;
+
+use ringdove::client::ClientOptions;
+use ringdove::server::NodeOptions;
+use ringdove::timeouts::TimeoutFactor;
+
+/// Multiplies the product's deadlines, so that a busy machine causes no error. No test retries a request
+/// because of one.
+const TIMEOUT_FACTOR: TimeoutFactor = TimeoutFactor::new(10);
+
+/// The limit on every wait of a test. It is longer than the product's own deadlines, whose errors say more.
+pub const TIMEOUT: Duration = Duration::from_secs(180);
+
+thread_local! {
+    static FACTOR: Cell<TimeoutFactor> = const { Cell::new(TIMEOUT_FACTOR) };
+}
+
+/// For a test about time: the nodes, clients and commands that this thread starts have the deadlines of
+/// the manual, until the result is dropped.
+pub fn real_deadlines() -> RealDeadlines {
+    FACTOR.set(TimeoutFactor::ONE);
+    RealDeadlines
+}
+
+/// See [`real_deadlines`].
+#[must_use]
+pub struct RealDeadlines;
+
+impl Drop for RealDeadlines {
+    fn drop(&mut self) {
+        FACTOR.set(TIMEOUT_FACTOR);
+    }
+}
+
+/// The options of a node in this process.
+pub fn node_options() -> NodeOptions {
+    let mut options = NodeOptions::default();
+    options.timeout_factor = FACTOR.get();
+    options
+}
+
+/// The options of a client in this process.
+pub fn client_options() -> ClientOptions {
+    let defaults = ClientOptions::default();
+    ClientOptions {
+        timeout: defaults.timeout * FACTOR.get(),
+        connect_timeout: defaults.connect_timeout * FACTOR.get(),
+        ..defaults
+    }
+}
+
+/// The environment of a program that runs `ringdove`.
+pub fn environment() -> [(&'static str, String); 1] {
+    [("RINGDOVE_TIMEOUT_FACTOR", FACTOR.get().get().to_string())]
+}
+
+/// The binary, without arguments.
+pub fn ringdove_command() -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_ringdove"));
+    command.envs(environment());
+    command
+}
 
 /// A loopback address that is free for TCP and UDP, and that no other test of this process gets.
 pub fn free_addr() -> SocketAddr {

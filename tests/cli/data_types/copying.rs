@@ -4,12 +4,14 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use data_encoding::BASE64;
-use ringdove::client::{Client, ClientError, ClientOptions, Key};
+use ringdove::client::{Client, ClientError, Key};
 use ringdove::rt;
 use serde_json::{Value, json};
 
 use super::{assert_prints, document, ok, one_of_each, typed};
-use crate::process::{PATIENCE, Peer, directory, run};
+use crate::process::{Peer, directory, run};
+use crate::tools::TIMEOUT;
+use crate::tools::client_options;
 
 /// The members of the large collections, which take three lines each.
 const MANY: u32 = 2_500;
@@ -19,12 +21,12 @@ const DEADLINE: &str = "2040-01-31T12:00:00.000Z";
 fn fill(peer: &Peer) {
     let key = |name: &[u8]| Key::new("default", name).expect("a key");
     let written: Result<(), ClientError> = rt::block_on(async {
-        let client = Client::connect(&[&peer.addr], ClientOptions::default()).await?;
+        let client = Client::connect(&[&peer.addr], client_options()).await?;
         let names = (0..MANY).map(u32::to_le_bytes);
-        client.set(&key(b"set")).add(names.clone()).timeout(PATIENCE).await?;
+        client.set(&key(b"set")).add(names.clone()).timeout(TIMEOUT).await?;
         let scores = (0..MANY).map(|n| f64::from(n).sqrt() / 7.0);
         let board = client.sorted_set(&key(b"sorted"));
-        board.add(names.zip(scores)).timeout(PATIENCE).await?;
+        board.add(names.zip(scores)).timeout(TIMEOUT).await?;
         board.add([("top", f64::INFINITY), ("", f64::NEG_INFINITY), ("tiny", 5e-324)]).await?;
         board.increment("raised", 0.1).await?;
         let map = client.map(&key(b"map"));
@@ -275,7 +277,7 @@ fn an_import_of_a_backup_counts_what_has_expired_and_damage_names_the_key() {
     peer.freeze();
     run(&["backup", &backup, "--data", &data]).with(0);
 
-    let (target, deadline) = (Peer::start(path("target").as_ref()), Instant::now() + PATIENCE);
+    let (target, deadline) = (Peer::start(path("target").as_ref()), Instant::now() + TIMEOUT);
     while target.run(&["import", &backup, "-o", "json"]).with(0).json()["expired"] != 1 {
         assert!(Instant::now() < deadline, "the set never counts as expired");
         std::thread::sleep(Duration::from_millis(200));

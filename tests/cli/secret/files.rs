@@ -6,6 +6,7 @@ use std::os::unix::process::CommandExt;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::*;
+use crate::tools::TIMEOUT;
 
 /// The user `nobody`, and its group.
 const NOBODY: u32 = 65534;
@@ -36,7 +37,7 @@ fn run_in(home: &Path, args: &[&str]) -> Ended {
 }
 
 fn wait_for_log(home: &Path, words: &str) {
-    let (end, log) = (Instant::now() + PATIENCE, || std::fs::read_to_string(home.join("log")));
+    let (end, log) = (Instant::now() + TIMEOUT, || std::fs::read_to_string(home.join("log")));
     while !log().expect("a log").contains(words) {
         assert!(Instant::now() < end, "no {words:?} in {:?}", log());
         std::thread::sleep(Duration::from_millis(20));
@@ -216,7 +217,7 @@ fn a_restore_says_which_revocations_it_may_have_undone() {
     );
     assert!(ask(&node, &["doctor", "-o", "json"]).contains("revocations-undone"));
     ask(&node, &["token", "revoke", "0000000b"]);
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while ask(&node, &["doctor", "-o", "json"]).contains("revocations-undone") {
         assert!(Instant::now() < end, "the note stays");
     }

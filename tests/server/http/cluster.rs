@@ -1,10 +1,11 @@
 //! The cluster over HTTP: changes, health, metrics.
 
-use ringdove::server::{Node, NodeConfig};
+use ringdove::server::NodeConfig;
 use ringdove::wire::Level;
 use serde_json::{Value, json};
 
 use super::Http;
+use crate::start_node;
 use crate::{Cluster, eventually, free_addr, put};
 
 #[test]
@@ -86,7 +87,7 @@ fn a_node_without_a_cluster_lives_and_is_not_ready() {
         pages: Some(directory.path().to_owned()),
         ..NodeConfig::new(directory.path().join("n"))
     };
-    let node = Node::start(config).unwrap();
+    let node = start_node(config);
     let mut http = Http::to(addr);
     assert_eq!(http.ask("GET /health/live", &[], b"").status, 200);
     let ready = http.ask("GET /health/ready", &[], b"");

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use ringdove::server::{Limits, Node, NodeConfig};
+use ringdove::server::{Limits, NodeConfig};
 use serde_json::{Value, json};
 
 use super::{Answer, Http, JSON, ask, await_waiting, serial_cluster};
 use crate::eventually;
+use crate::start_node;
 
 const EVENTS: (&str, &str) = ("accept", "text/event-stream");
 
@@ -91,11 +92,9 @@ fn write(addr: SocketAddr, prefix: &str, count: usize) -> BTreeSet<String> {
     let keys = BTreeSet::from_iter((0..count).map(|number| format!("{prefix}{number}")));
     let line = |key| format!("{}\n", json!({"op": "put", "key": key, "value": "v"}));
     let body = String::from_iter(keys.iter().map(line));
-    eventually("all keys are written", || {
-        let batch = [("content-type", "application/x-ndjson")];
-        let told = ask(addr, "POST /v1/kv/b", &batch, body.as_bytes()).text();
-        if told.matches(r#""outcome":"ok""#).count() == count { Ok(()) } else { Err(told) }
-    });
+    let batch = [("content-type", "application/x-ndjson")];
+    let told = ask(addr, "POST /v1/kv/b", &batch, body.as_bytes()).text();
+    assert_eq!(told.matches(r#""outcome":"ok""#).count(), count, "{told}");
     keys
 }
 
@@ -179,10 +178,7 @@ fn a_client_that_reads_late_misses_nothing_and_holds_up_nobody() {
 /// The number of changes that a stream sends at a time, for each time, when it starts behind
 /// `count` changes whose keys begin with `prefix`.
 fn pages_of_a_backlog(addr: SocketAddr, prefix: &str, count: usize) -> Vec<usize> {
-    let before = eventually("the feed works", || {
-        let page = ask(addr, "GET /v1/changes/b", &[], b"");
-        if page.status == 200 { Ok(page.json()) } else { Err(page.text()) }
-    });
+    let before = ask(addr, "GET /v1/changes/b", &[], b"").json();
     let mut unseen = write(addr, prefix, count);
     let cursor = before["next"].as_str().expect("a cursor");
     let mut events = Events::open(addr, &format!("/v1/changes/b?after={cursor}"), &[]);
@@ -228,7 +224,7 @@ fn a_stream_takes_fewer_changes_at_a_time_beyond_a_quarter_of_the_request_bytes(
             pages: Some(directory.path().to_owned()),
             ..NodeConfig::new(directory.path().join("n"))
         };
-        let node = Node::start(config).expect("a node");
+        let node = start_node(config);
         pages_of_a_backlog(node.addr(), &prefix, 1 + 4 + 16 + 64).into_iter().max()
     };
     assert_eq!(largest_page(page_bytes + 512), Some(64));

@@ -36,6 +36,7 @@ fn now() -> SystemTime {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn a_large_collection_is_read_in_pages_and_reverted_through_any_node() {
     let cluster = cluster_with_history();
     let send = |node: usize, line: &str| ask(cluster.addrs[node], line, &[], b"");
@@ -83,7 +84,7 @@ fn a_large_collection_is_read_in_pages_and_reverted_through_any_node() {
         assert_eq!(send(0, wrong).status, 400, "{wrong}");
     }
     assert_eq!(
-        send(3, &format!("POST /v1/history/default/tags?to={good}&timeout=30s")).json()["outcome"],
+        send(3, &format!("POST /v1/history/default/tags?to={good}&timeout=3m")).json()["outcome"],
         "restored"
     );
     assert_eq!(send(0, "GET /v1/type/default/tags").json()["count"], 2_500);

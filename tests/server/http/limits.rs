@@ -1,9 +1,10 @@
 //! Requests that a node refuses, and connections that it closes.
 
-use ringdove::server::{Limits, Node, NodeConfig};
+use ringdove::server::{Limits, NodeConfig};
 use ringdove::wire::Level;
 
 use super::{Http, ask};
+use crate::start_node;
 use crate::{Cluster, eventually, free_addr, get};
 
 #[test]
@@ -149,7 +150,7 @@ fn one_body_may_take_all_request_bytes() {
         ..NodeConfig::new(directory.path().join("n"))
     };
     let addr = config.listen;
-    let node = Node::start(config).unwrap();
+    let node = start_node(config);
     eventually("the node serves", || match ask(addr, "PUT /v1/kv/b/k", &[], b"v") {
         answer if answer.status == 200 => Ok(()),
         answer => Err(answer.text()),

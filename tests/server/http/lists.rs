@@ -62,6 +62,7 @@ fn a_list_names_the_types_of_all_keys_but_plain_ones() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn buckets_are_counted_across_pages_and_without_deleted_keys() {
     let cluster = Cluster::start(&[1, 2]);
     let mut http = Http::to(cluster.addrs[0]);

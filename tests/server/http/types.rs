@@ -196,12 +196,9 @@ fn both_sides_of_a_split_merge_and_say_when_they_fall_short() {
     most.post("set/b/cart", &change("remove", &["t", "j"])).ok();
     cluster.links.heal();
     cluster.wait_until_whole();
-    let merged = eventually("all replicas answer", || {
-        // This read also brings the node all writes of the set.
-        let set = most.get("set/b/cart?r=all");
-        let answer = if set.status == 200 { most.get("counter/b/n?r=all") } else { set };
-        if answer.status == 200 { Ok(answer.json()) } else { Err(answer.text()) }
-    });
+    // This read also brings the node all writes of the set.
+    most.get("set/b/cart?r=all").ok();
+    let merged = most.get("counter/b/n?r=all").ok();
     assert_eq!(merged["value"], "3");
     // The second write of `t` was concurrent with its removal.
     assert_eq!(BTreeSet::from_iter(most.names("set/b/cart?r=quorum").chars()), ['m', 't'].into());

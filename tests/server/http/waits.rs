@@ -9,6 +9,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use super::feed::Events;
 use super::{ABSENT, Answer, Http, JSON, ask, await_waiting, serial_cluster};
 use crate::eventually;
+use crate::tools::environment;
+use crate::tools::ringdove_command;
 
 /// Sends a long poll for the change after an answer, and does not read the response.
 fn poll_after(addr: SocketAddr, key: &str, last: &Answer) -> Http {
@@ -162,7 +164,10 @@ fn waits_leave_room_for_other_clients_and_abandoned_ones_free_theirs() {
     let script =
         format!("ulimit -n 128 && exec \"$0\" start --shards 1 --data data --listen {addr}");
     let mut command = Command::new("sh");
-    command.args(["-c", &script, env!("CARGO_BIN_EXE_ringdove")]).current_dir(&directory);
+    command
+        .args(["-c", &script, env!("CARGO_BIN_EXE_ringdove")])
+        .current_dir(&directory)
+        .envs(environment());
     command.env("RINGDOVE_PAGES", directory.path()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut node = Process(command.spawn().unwrap());
     let mut lines = BufReader::new(node.0.stdout.as_mut().unwrap()).lines();
@@ -204,7 +209,7 @@ fn a_node_serves_10_000_clients_of_which_5_000_wait() {
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("the hard limit");
     let directory = tempfile::tempdir().expect("a directory");
     let addr = crate::free_addr();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_ringdove"));
+    let mut command = ringdove_command();
     command.args(["start", "--shards", "1", "--data", "data", "--listen", &addr.to_string()]);
     command.current_dir(&directory).env("RINGDOVE_PAGES", directory.path());
     let mut node = Process(command.stdout(Stdio::piped()).spawn().expect("it runs"));

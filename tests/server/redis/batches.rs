@@ -1,14 +1,16 @@
 //! Batched commands: ordinary ones are batched, and they give the same replies as requests.
 
+use std::collections::BTreeSet;
+
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
+use ringdove::wire::Level;
 
 use super::transactions::in_database;
 use super::{Redis, Reply};
-use crate::http::Http;
 use crate::memory::metric;
-use crate::{Cluster, eventually};
+use crate::{Cluster, eventually, histories};
 
 /// How many commands have run in a batch on all nodes, and how many were declined.
 fn batched_and_declined(cluster: &Cluster) -> [u64; 2] {
@@ -18,7 +20,7 @@ fn batched_and_declined(cluster: &Cluster) -> [u64; 2] {
 
 #[test]
 fn few_commands_of_an_ordinary_load_fall_back_to_requests() {
-    const KEYS: u64 = 500;
+    const KEYS: u64 = 100;
     let commands = [
         "SET s# v EX 100",
         "GET s#",
@@ -43,18 +45,28 @@ fn few_commands_of_an_ordinary_load_fall_back_to_requests() {
     for shards in [&[1][..], &[1, 1, 1], &[4, 1, 2, 4, 1]] {
         let cluster = Cluster::start(shards);
         let mut redis = Redis::to(cluster.addrs[0]);
-        for command in commands {
-            let for_keys = for_keys(command, KEYS as usize);
-            // On a busy machine a replica may be late, and then commands fall back as they should.
-            eventually(command, || {
+        // A command falls back, as it should, if a replica is a few milliseconds late. So each must be
+        // batched in one round. A round has new keys, because a repeated command might have nothing to do.
+        let mut unbatched = BTreeSet::from(commands);
+        let mut round = 0;
+        eventually("each kind of command is batched", || {
+            round += 1;
+            for command in commands {
+                let lines = for_keys(&command.replace('#', &format!("{round}:#")), KEYS as usize);
                 let before = batched_and_declined(&cluster);
-                redis.pipeline(&for_keys);
+                let replies = redis.pipeline(&lines);
                 let after = batched_and_declined(&cluster);
+                assert_eq!(first_error(&replies), None, "{command}");
+                if ["DEL s#", "UNLINK h#"].contains(&command) {
+                    assert_eq!(replies, vec![Reply::Number(1); KEYS as usize], "{command}");
+                }
                 let [batched, declined] = [0, 1].map(|at| after[at] - before[at]);
-                let are_few = batched >= KEYS * 8 / 10 && declined <= KEYS / 10;
-                are_few.then_some(()).ok_or(format!("{batched} were batched, {declined} declined"))
-            });
-        }
+                if batched >= KEYS * 8 / 10 && declined <= KEYS / 10 {
+                    unbatched.remove(command);
+                }
+            }
+            if unbatched.is_empty() { Ok(()) } else { Err(format!("{unbatched:?} on {shards:?}")) }
+        });
     }
 }
 
@@ -62,24 +74,23 @@ fn for_keys(form: &str, count: usize) -> Vec<String> {
     (0..count).map(|key| form.replace('#', &key.to_string())).collect()
 }
 
-fn set_policy(cluster: &Cluster, bucket: &str, policy: &str) {
-    let path = format!("PUT /v1/policies/{bucket}");
-    let headers = [("content-type", "application/json")];
-    assert_eq!(Http::to(cluster.addrs[0]).ask(&path, &headers, policy.as_bytes()).status, 200);
+fn first_error(replies: &[Reply]) -> Option<&Reply> {
+    replies.iter().find(|it| matches!(it, Reply::Error(_)))
 }
 
 #[test]
 fn batched_writes_get_the_default_ttl_of_their_bucket() {
     let cluster = Cluster::start(&[1, 2, 1]);
-    set_policy(&cluster, "db1", r#"{"ttl_ms":3600000}"#);
+    cluster.set_policy("db1", |policy| policy.ttl_ms = Some(3_600_000));
     let mut redis = in_database(cluster.addrs[0], 1);
     for (write, seconds) in
         [("SET K v", 3600), ("SET K v EX 600", 600), ("HSET K f v", 3600), ("INCR K", 3600)]
     {
-        let mut attempt = 0;
+        // As above, a late replica makes a round fall back, and each round has new keys.
+        let mut round = 0;
         eventually(write, || {
-            attempt += 1;
-            let key = format!("{}:{attempt}:#", write.replace(' ', "-"));
+            round += 1;
+            let key = format!("{}:{round}:#", write.replace(' ', "-"));
             let [before, _] = batched_and_declined(&cluster);
             redis.pipeline(&for_keys(&write.replacen(" K", &format!(" {key}"), 1), 100));
             let batched = batched_and_declined(&cluster)[0] - before;
@@ -94,27 +105,23 @@ fn batched_writes_get_the_default_ttl_of_their_bucket() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn flushdb_deletes_in_batches_unless_the_bucket_has_other_levels() {
     const KEYS: usize = 2_500;
     let cluster = Cluster::start(&[4, 1, 2, 1]);
-    set_policy(&cluster, "db2", r#"{"write_level":"all"}"#);
+    cluster.set_policy("db2", |policy| policy.write_level = Level::All);
     let mut kept = in_database(cluster.addrs[1], 3);
     kept.pipeline(&for_keys("SET k# v", 50));
     for (database, is_batched) in [(1, true), (2, false)] {
         let mut redis = in_database(cluster.addrs[0], database);
-        eventually("the keys are deleted in the right way", || {
-            redis.pipeline(&for_keys("SET k# v", KEYS));
-            redis.pipeline(&["HSET hash f v", "INCR counter", "EXPIRE k0 1000"]);
-            let [before, _] = batched_and_declined(&cluster);
-            let replies = redis.pipeline(&["FLUSHDB"]);
-            if replies != [Reply::Simple("OK".into())] {
-                return Err(format!("{replies:?}"));
-            }
-            let batched = batched_and_declined(&cluster)[0] - before;
-            assert_eq!(redis.pipeline(&["DBSIZE", "EXISTS k0 k7 hash"]), [0, 0].map(Reply::Number));
-            let is_right = if is_batched { batched as usize > KEYS / 2 } else { batched == 0 };
-            is_right.then_some(()).ok_or(format!("{batched} were batched"))
-        });
+        redis.pipeline(&for_keys("SET k# v", KEYS));
+        redis.pipeline(&["HSET hash f v", "INCR counter", "EXPIRE k0 1000"]);
+        let [before, _] = batched_and_declined(&cluster);
+        assert_eq!(redis.pipeline(&["FLUSHDB"]), [Reply::Simple("OK".into())]);
+        let batched = batched_and_declined(&cluster)[0] - before;
+        assert_eq!(redis.pipeline(&["DBSIZE", "EXISTS k0 k7 hash"]), [0, 0].map(Reply::Number));
+        let is_right = if is_batched { batched as usize > KEYS / 2 } else { batched == 0 };
+        assert!(is_right, "database {database}: {batched} were batched");
     }
     assert_eq!(kept.pipeline(&["DBSIZE"]), [Reply::Number(50)]);
 }
@@ -181,7 +188,8 @@ fn batched_commands_give_the_replies_of_requests() {
     let cluster = Cluster::start(&[4, 1, 2, 1]);
     let mut rng = StdRng::seed_from_u64(82);
     let [mut batched, mut unbatched] = [1, 2].map(|it| in_database(cluster.addrs[0], it));
-    for round in 0..40 {
+    let rounds = if histories::more() { 40 } else { 10 };
+    for round in 0..rounds {
         let commands = generated(&mut rng, 50);
         // Inline commands are never batched.
         let [before, _] = batched_and_declined(&cluster);
@@ -194,7 +202,7 @@ fn batched_commands_give_the_replies_of_requests() {
             assert_eq!(got, expected, "{command} in round {round}");
         }
     }
-    assert!(batched_and_declined(&cluster)[0] > 200, "hardly anything was batched");
+    assert!(batched_and_declined(&cluster)[0] > 5 * rounds, "hardly anything was batched");
 }
 
 #[test]
@@ -203,25 +211,18 @@ fn a_node_that_has_missed_writes_gives_no_stale_reply() {
     let for_keys = |form: &str| for_keys(form, 300);
     let write = |redis: &mut Redis, value: &str| {
         for form in [format!("SET s# {value}"), format!("HSET h# f {value}")] {
-            eventually(&form, || {
-                let replies = redis.pipeline(&for_keys(&form));
-                let error = replies.into_iter().find(|it| matches!(it, Reply::Error(_)));
-                error.map_or(Ok(()), |error| Err(error.text()))
-            });
+            assert_eq!(first_error(&redis.pipeline(&for_keys(&form))), None, "{form}");
         }
     };
     let mut redis = Redis::to(cluster.addrs[0]);
     write(&mut redis, "old");
     cluster.nodes[2].take().unwrap().kill();
+    cluster.wait_for_up(0, 2);
     write(&mut redis, "new");
     cluster.start_node(2);
     let mut back = Redis::to(cluster.addrs[2]);
-    eventually("the node answers", || {
-        let replies = back.pipeline(&[for_keys("GET s#"), for_keys("HGET h# f")].concat());
-        assert!(!replies.contains(&Reply::bulk("old")));
-        let other = replies.into_iter().find(|it| *it != Reply::bulk("new"));
-        other.map_or(Ok(()), |other| Err(format!("{other:?}")))
-    });
+    let replies = back.pipeline(&[for_keys("GET s#"), for_keys("HGET h# f")].concat());
+    assert_eq!(replies.into_iter().find(|it| *it != Reply::bulk("new")), None);
 }
 
 #[test]

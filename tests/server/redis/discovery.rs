@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 
 use ringdove::client::{ProposedChange, Question};
 use ringdove::rt::block_on;
-use ringdove::server::{Fronts, Node, NodeConfig};
+use ringdove::server::{Fronts, NodeConfig};
 
 use super::{Redis, Reply};
+use crate::start_node;
 use crate::{Cluster, eventually, free_addr};
 
 /// The primary and its replicas, from `CLUSTER SLOTS`.
@@ -92,8 +93,7 @@ fn nodes_are_named_at_their_current_address_unless_their_redis_front_is_off() {
     cluster.nodes[first].take().unwrap().stop();
     wait_until_named(c, &[b, c]);
     let fronts = Fronts { redis: false, ..Fronts::default() };
-    cluster.nodes[first] =
-        Some(Node::start(NodeConfig { fronts, ..cluster.config(first) }).unwrap());
+    cluster.nodes[first] = Some(start_node(NodeConfig { fronts, ..cluster.config(first) }));
     cluster.wait_until_whole();
     assert_eq!(named(c), Ok(vec![b, c]));
 
@@ -101,7 +101,7 @@ fn nodes_are_named_at_their_current_address_unless_their_redis_front_is_off() {
     let moved = free_addr();
     assert_ne!(moved, a);
     let config = NodeConfig { listen: moved, ..cluster.config(first) };
-    cluster.nodes[first] = Some(Node::start(config).unwrap());
+    cluster.nodes[first] = Some(start_node(config));
     wait_until_named(c, &[moved, b, c]);
 }
 

@@ -6,7 +6,7 @@ use ringdove::wire::Level;
 
 use super::{Redis, Reply, bucket, findings, turn_on_events};
 use crate::http::Http;
-use crate::{Cluster, eventually, key, put};
+use crate::{Cluster, key, put};
 
 fn subscriber(cluster: &Cluster, node: usize, pattern: &str) -> Redis {
     let mut redis = Redis::to(cluster.addrs[node]);
@@ -59,13 +59,9 @@ fn each_key_that_expires_is_reported_once() {
             for (write, value) in [("SET", "v"), ("INCRBY", "1"), ("HSET", "f 1"), ("SADD", "a b")]
             {
                 let name = format!("{write}-{round}");
-                eventually("a key gets a TTL", || {
-                    let replies = redis.pipeline(&[
-                        format!("{write} {name} {value}"),
-                        format!("PEXPIRE {name} 200"),
-                    ]);
-                    (replies[1] == Reply::Number(1)).then_some(()).ok_or(format!("{replies:?}"))
-                });
+                let replies = redis
+                    .pipeline(&[format!("{write} {name} {value}"), format!("PEXPIRE {name} 200")]);
+                assert_eq!(replies[1], Reply::Number(1), "{replies:?}");
                 expected.push(format!("__keyevent@{database}__:expired {name}"));
             }
         }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::{Redis, Reply};
-use crate::{Cluster, eventually};
+use crate::Cluster;
 
 /// The most members of a transaction or a serial operation.
 const MEMBERS_MAX: usize = 16_384;
@@ -125,6 +125,7 @@ fn a_key_may_have_128_siblings_and_a_ttl_of_one_millisecond() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn a_transaction_counts_the_members_that_it_really_writes_or_removes() {
     let (_cluster, mut redis) = node();
     assert_limit(MEMBERS_MAX, |count| {
@@ -159,37 +160,22 @@ fn serial_operations_may_visit_and_return_as_many_members_as_stated() {
     });
 }
 
-/// Fails with the reply if a busy machine has let the write time out.
-fn in_time(reply: Reply) -> Result<Reply, String> {
-    match error_in(&reply) {
-        Some(why) if why.starts_with("UNKNOWN") => Err(why.to_owned()),
-        _ => Ok(reply),
-    }
-}
-
 /// Pops from a sorted set at the limit, first without its order and then with it.
-fn pop_at_the_limit() -> Result<(), String> {
+#[test]
+#[ignore = "of the largest sizes"]
+fn ordering_a_sorted_set_does_not_count_toward_the_limit_of_a_serial_operation() {
     let (_cluster, mut redis) = node();
-    in_time(redis.ask(&format!("ZADD z{}", numbered("# m#", 0..MEMBERS_MAX))))?;
+    let added = redis.ask(&format!("ZADD z{}", numbered("# m#", 0..MEMBERS_MAX)));
+    assert_eq!(added, Reply::Number(MEMBERS_MAX as i64));
     let add = format!("ZADD z{}", numbered("1 n#", 0..4_200));
-    assert_eq!(error_in(&in_time(transaction(&mut redis, &[&add, "ZPOPMIN z"]))?), None);
+    assert_eq!(error_in(&transaction(&mut redis, &[&add, "ZPOPMIN z"])), None);
 
     // These changes are few enough for the order to be kept, and the lookup leaves 100 steps.
-    eventually("the order is built", || match redis.ask("ZRANK z m1") {
-        Reply::Number(0) => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
-    in_time(redis.ask(&format!("ZADD z{}", numbered("2 o#", 0..1_000))))?;
+    assert_eq!(redis.ask("ZRANK z m1"), Reply::Number(0));
+    assert_eq!(redis.ask(&format!("ZADD z{}", numbered("2 o#", 0..1_000))), Reply::Number(1_000));
     let lookup = format!("ZMSCORE z{}", " none".repeat(MEMBERS_MAX - 100));
-    let reply = in_time(transaction(&mut redis, &[&lookup, "ZPOPMIN z"]))?;
+    let reply = transaction(&mut redis, &[&lookup, "ZPOPMIN z"]);
     assert_eq!(reply.items()[1].items(), ["m1", "1"].map(Reply::bulk));
-    Ok(())
-}
-
-#[test]
-fn ordering_a_sorted_set_does_not_count_toward_the_limit_of_a_serial_operation() {
-    // After an unknown outcome the set's members are unknown too, so each attempt has a new node.
-    pop_at_the_limit().or_else(|_| pop_at_the_limit()).or_else(|_| pop_at_the_limit()).unwrap();
 }
 
 #[test]

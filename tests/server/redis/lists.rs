@@ -82,6 +82,7 @@ fn the_wait_of_a_client_that_has_gone_ends_at_every_node() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn a_long_pipeline_behind_a_blocked_pop_runs_only_if_its_client_stays() {
     let cluster = Cluster::start(&[1]);
     let mut other = in_database(cluster.addrs[0], 256);
@@ -134,6 +135,7 @@ fn the_commands_behind_a_blocked_pop_do_not_run_once_their_client_has_gone() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn a_list_that_is_too_large_for_one_turn_is_read_and_deleted_whole() {
     let cluster = Cluster::start(&[1]);
     let mut redis = in_database(cluster.addrs[0], 256);
@@ -204,11 +206,5 @@ fn jobs_of_blocked_clients(cluster: &Cluster) -> Vec<String> {
 #[test]
 fn the_blocked_clients_of_all_nodes_are_served_in_order() {
     let cluster = Cluster::start(&[1, 1, 1]);
-    // The next client is woken too if a pop takes over 250 ms, as it can on a busy machine, and may
-    // then be quicker. So one round in order is enough: by chance that happens once in 720 rounds.
-    let mut rounds = Vec::new();
-    while rounds.last().is_none_or(|jobs: &Vec<String>| !jobs.is_sorted()) {
-        assert!(rounds.len() < 8, "no round was in order: {rounds:?}");
-        rounds.push(jobs_of_blocked_clients(&cluster));
-    }
+    assert_eq!(jobs_of_blocked_clients(&cluster), ["0", "1", "2", "3", "4", "5"]);
 }

@@ -26,11 +26,7 @@ fn wait_for_info(redis: &mut Redis, field: &str, expected: &str) {
 /// Sends a command that takes many steps, each with an fsync.
 fn send_slow_command(redis: &mut Redis) {
     let members = String::from_iter((0..20_000).map(|it| format!(" {it}")));
-    // On a busy machine a step may time out.
-    eventually("the members are added", || match redis.ask(&format!("SADD large{members}")) {
-        Reply::Number(_) => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
+    assert!(matches!(redis.ask(&format!("SADD large{members}")), Reply::Number(_)));
 }
 
 #[test]

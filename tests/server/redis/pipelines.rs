@@ -6,7 +6,7 @@ use std::net::Shutdown;
 use ringdove::server::{Limits, NodeConfig};
 
 use super::{Redis, Reply, encoded};
-use crate::{Cluster, TIMEOUT, eventually};
+use crate::{Cluster, TIMEOUT};
 
 const MIB: usize = 1 << 20;
 
@@ -108,13 +108,7 @@ fn pipelines_on_both_sides_of_a_split_keep_their_order_and_tell_the_truth() {
     cluster.wait_until_whole();
     // This node may not have the value of `a` yet, and then its overwrite takes two rounds.
     let lines = ["RD.LEVEL READ all WRITE all", "SET a 4", "DEL a", "MGET a b c"];
-    // A late rumour can take a replica down again for a moment.
-    let replies = eventually("all replicas answer", || match pipelined(&mut alone, &lines) {
-        replies if replies.iter().any(|it| matches!(it, Reply::Error(_))) => {
-            Err(format!("{replies:?}"))
-        }
-        replies => Ok(replies),
-    });
+    let replies = pipelined(&mut alone, &lines);
     assert_eq!(replies[3], Reply::Array(vec![Reply::Null; 3]));
 }
 

@@ -5,10 +5,11 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 
-use ringdove::server::{Node, NodeConfig, NodeOptions};
+use ringdove::server::{Node, NodeConfig};
 use ringdove::wire::Level;
 
 use super::{Redis, Reply};
+use crate::tools::node_options;
 use crate::{Cluster, eventually, free_addr, get, values};
 
 /// Runs a command while a client at each of these nodes keeps renewing a key, and until each has
@@ -76,10 +77,7 @@ fn every_front_tells_the_renewed_deadline_also_after_a_split() {
     let deadline = Reply::Number(DEADLINE as i64);
     assert_eq!(Redis::to(cluster.addrs[2]).ask("PEXPIRETIME session"), deadline);
     for level in [Level::Quorum, Level::All] {
-        // A suspicion from the time of the split may still arrive, and is refuted a moment later.
-        let got = eventually("enough replicas answer", || {
-            get(&cluster.client(2), "session", level).map_err(|error| error.to_string())
-        });
+        let got = get(&cluster.client(2), "session", level).unwrap();
         assert_eq!(
             Vec::from_iter(got.values.iter().map(|(_, it)| it.meta.expires_at())),
             [Some(DEADLINE)]
@@ -94,7 +92,7 @@ fn every_front_tells_the_renewed_deadline_also_after_a_split() {
 fn before_the_switch_rewriting_does_not_multiply_a_value() {
     let directory = tempfile::tempdir().unwrap();
     let (data, pages) = (directory.path().join("data"), Some(directory.path().to_owned()));
-    let mut options = NodeOptions::default();
+    let mut options = node_options();
     options.hold_protocol = true;
     let config = NodeConfig { listen: free_addr(), pages, ..NodeConfig::new(data) };
     let node = Node::start_with(config, options).unwrap();

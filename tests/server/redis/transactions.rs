@@ -6,7 +6,7 @@ use ringdove::rt;
 
 use super::serial::{assert_begins, ok, race};
 use super::{Redis, Reply};
-use crate::{Cluster, TIMEOUT, eventually};
+use crate::{Cluster, eventually};
 
 /// A serial and a tagged bucket.
 const DATABASES: [u16; 2] = [256, 512];
@@ -27,13 +27,9 @@ fn total(balances: &Reply) -> i64 {
     texts(balances).iter().map(|it| it.parse::<i64>().unwrap()).sum()
 }
 
-/// The reply to the last of these commands. They are repeated if they have had no effect because a
-/// busy machine made them wait too long for their locks.
+/// The reply to the last of these commands.
 fn last_reply(redis: &mut Redis, commands: &[&str]) -> Reply {
-    eventually("the transaction has its turn", || match redis.pipeline(commands).pop().unwrap() {
-        Reply::Error(why) if why.contains("nothing was done") => Err(why),
-        reply => Ok(reply),
-    })
+    redis.pipeline(commands).pop().unwrap()
 }
 
 #[test]
@@ -178,10 +174,10 @@ fn a_script_is_atomic_over_undeclared_keys_and_publishes_after_its_commit() {
     );
     let ids = race(&cluster, |_, mut redis| {
         redis.ask("SELECT 256");
-        eventually("the script runs", || match eval(&mut redis, enqueue, &[]) {
-            Reply::Number(id) => Ok(id),
-            other => Err(format!("{other:?}")),
-        })
+        match eval(&mut redis, enqueue, &[]) {
+            Reply::Number(id) => id,
+            other => panic!("{other:?}"),
+        }
     });
     assert_eq!(ids.iter().sum::<i64>(), 21, "{ids:?}");
     let mut heard = Vec::from_iter(ids.iter().map(|_| listener.reply().items()[2].text()));
@@ -308,27 +304,19 @@ fn a_watched_string_may_be_as_large_as_any() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn the_stated_number_of_short_keys_fits_into_one_request() {
     let cluster = Cluster::start(&[1]);
     let client = cluster.client(0);
     // The second request is in a bucket that has keys, so each of its writes has a context.
     for prefix in ["a", "b"] {
-        let outcome = eventually("it is committed", || {
-            let empty = client.transaction("serial:db256").timeout(TIMEOUT);
-            let full = (0..10_000).fold(empty, |it, at| it.put(format!("{prefix}{at}"), "v"));
-            rt::block_on(full.send()).map_err(|why| why.to_string())
-        });
+        let empty = client.transaction("serial:db256");
+        let full = (0..10_000).fold(empty, |it, at| it.put(format!("{prefix}{at}"), "v"));
+        let outcome = rt::block_on(full.send()).unwrap();
         assert!(outcome.is_committed());
     }
-    // A command has a fixed timeout of 5 s, which an unoptimised node on a busy machine may exceed
-    // each time. But it is never refused for its size.
     let pairs = String::from_iter((0..16_000).map(|at| format!(" c{at} v")));
-    match in_database(cluster.addrs[0], 256).ask(&format!("MSET{pairs}")) {
-        Reply::Error(why) => {
-            assert!(why.starts_with("NOREPLICAS") || why.starts_with("UNKNOWN"), "{why}");
-        }
-        reply => assert_eq!(reply, ok()),
-    }
+    assert_eq!(in_database(cluster.addrs[0], 256).ask(&format!("MSET{pairs}")), ok());
 }
 
 #[test]

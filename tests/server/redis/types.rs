@@ -20,15 +20,6 @@ fn assert_begins(reply: &Reply, prefix: &str) {
     assert!(matches!(reply, Reply::Error(error) if error.starts_with(prefix)), "{reply:?}");
 }
 
-/// Repeats a read while too few replicas answer. A member counts as up before the connections of
-/// all its shards are back.
-fn read_patiently(redis: &mut Redis, command: &str) -> Reply {
-    eventually("enough replicas answer", || match redis.ask(command) {
-        Reply::Error(error) if error.starts_with("NOREPLICAS") => Err(error),
-        reply => Ok(reply),
-    })
-}
-
 fn wait_until_nothing_is_indexed(cluster: &Cluster) {
     for addr in &cluster.addrs {
         eventually("the index is empty", || {
@@ -97,7 +88,7 @@ fn pipelines_through_every_node_lose_and_double_nothing_while_a_node_joins() {
         let most = least + tallies.iter().map(|it| it[at].unknown).sum::<i64>();
         assert!(least >= 60, "{read}: only {least} writes were acknowledged");
         for addr in &cluster.addrs {
-            let total = match read_patiently(&mut Redis::to(*addr), &read) {
+            let total = match Redis::to(*addr).ask(&read) {
                 Reply::Number(count) => count,
                 sum => sum.text().parse().unwrap(),
             };
@@ -138,7 +129,7 @@ fn both_sides_of_a_split_merge_as_the_manual_says() {
     cluster.wait_until_whole();
     for mut redis in [alone, others] {
         redis.ask("RD.LEVEL READ all");
-        let mut read = |command: &str| read_patiently(&mut redis, command);
+        let mut read = |command: &str| redis.ask(command);
         assert_eq!(texts(&read("MGET sum reset")), ["16", "1"]);
         assert_eq!(sorted(&read("SMEMBERS set")), "a");
         assert_eq!(sorted(&read("HKEYS cart")), "milk tea");
@@ -162,7 +153,7 @@ fn a_node_without_a_quorum_refuses_pipelines_and_transactions_and_writes_nothing
     assert_begins(&replies[3], "NOREPLICAS");
     cluster.links.heal();
     cluster.wait_until_whole();
-    assert_eq!(read_patiently(&mut redis, "EXISTS a b"), Reply::Number(0));
+    assert_eq!(redis.ask("EXISTS a b"), Reply::Number(0));
 }
 
 #[test]
@@ -185,6 +176,7 @@ fn a_transaction_on_one_key_is_never_seen_in_part() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn a_transaction_of_many_members_is_one_write_or_is_refused() {
     const MEMBERS: usize = 1_500;
     let cluster = Cluster::start(&[1, 1, 1]);
@@ -249,6 +241,7 @@ fn neither_small_reads_nor_commands_without_keys_separate_the_writes_of_a_transa
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn a_collection_of_many_steps_is_read_in_order_and_deleted_without_a_trace() {
     const MEMBERS: usize = 5_000;
     let cluster = Cluster::start(&[1, 1, 1, 1]);

@@ -8,6 +8,8 @@ use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 
 use super::rights::over_redis;
 use super::*;
+use crate::start_node;
+use crate::tools::node_options;
 
 const ACCESS: &[u8] = b"GET /v1/access HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
 const DAY: i64 = 24 * 3600;
@@ -127,15 +129,14 @@ fn a_certificate_that_is_invalid_or_unreadable_is_named_and_holds_up_no_secret()
     let directory = tempfile::tempdir().unwrap();
     let (home, listen) = (directory.path(), super::super::free_addr());
     write_certificate(home, [-90, -1]);
-    let node = Node::start(NodeConfig {
+    let node = start_node(NodeConfig {
         listen,
         pages: Some(home.to_owned()),
         secret_file: Some(secrets_in(home, &[&new, &old], "")),
         tls_cert: Some(home.join("cert")),
         tls_key: Some(home.join("key")),
         ..NodeConfig::new(home.join("n"))
-    })
-    .unwrap();
+    });
     let reader = token(&new, Role::Read, "*");
     let client = connect(listen, &reader).unwrap();
     let is_named = |code: &str, words: &str| {
@@ -188,7 +189,7 @@ fn the_certificate_follows_the_advertised_name_to_a_new_address() {
         secret_file: Some(secrets_in(directory.path(), &[&secret], "")),
         ..NodeConfig::new(directory.path().join("n"))
     };
-    let mut options = ringdove::server::NodeOptions::default();
+    let mut options = node_options();
     options.advertised_name = Some(format!("127.0.0.3:{}", listen.port()));
     let _node = Node::start_with(config, options).unwrap();
     let pem = authority_pem(&Secrets::from(secret));

@@ -85,7 +85,7 @@ fn totals_are_exact_after_a_split_in_which_nodes_were_killed() {
     let mut town = Town::new(3);
     (0..3).for_each(|node| town.start(node, directory.path()));
     eventually("three found a cluster", || town.run(0, &["status", "--check"]).map(drop));
-    eventually("the policy is set", || town.run(0, &["bucket", "set", "default", "--available"]));
+    town.run(0, &["bucket", "set", "default", "--available"]).unwrap();
     let mut clients = Vec::from_iter((0..NODES.len()).map(|number| Client::start(&town, number)));
     all_make_progress(&mut clients, "at first");
 

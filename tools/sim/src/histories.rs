@@ -1,8 +1,8 @@
 //! Tests that run a few thousand cluster histories, and check every promise on each.
 //!
 //! The ranges of seeds are fixed, so the tests are deterministic. A plain `cargo test` runs the
-//! first few seeds of each range, and more until all that the profile claims has happened.
-//! `RINGDOVE_TESTS=all` runs all of them and some new ones, and `ringdove-sim run` goes further.
+//! first few seeds of each range. `RINGDOVE_TESTS=more` goes on until all that the profile claims has
+//! happened, `RINGDOVE_TESTS=all` runs all seeds and some new ones, and `ringdove-sim run` goes further.
 //! A failure prints the command that replays it.
 
 #[path = "../../../src/core/histories.rs"]
@@ -33,13 +33,17 @@ fn profile(profile: Profile) -> Options {
 }
 
 /// Like [`clean`], and insists that the histories exercise what they claim: `missing` names what has
-/// not happened yet. A run of the first few seeds goes on until nothing is missing.
+/// not happened yet. The first few seeds are followed by others until nothing is missing. A plain
+/// `cargo test` leaves that out.
 fn exercising(
     seeds: Range<u64>,
     of: Profile,
     missing: impl Fn(&Counts) -> Vec<&'static str>,
 ) -> Counts {
     let mut counts = clean(seeds.clone(), profile(of)).counts;
+    if !count::more() {
+        return counts;
+    }
     let mut next = count::some_of(seeds.clone()).end;
     while next < seeds.end && !missing(&counts).is_empty() {
         counts.add(&all_clean(next..next + 1, profile(of)).counts);
@@ -137,7 +141,7 @@ fn histories_with_a_small_cache_keep_every_promise() {
     let done =
         [counts.index_merges, counts.cache_misses, counts.held_frames, counts.index_rebuilds];
     assert!(
-        done.iter().all(|count| *count > 0),
+        !count::more() || done.iter().all(|count| *count > 0),
         "vacuous: {done:?} merges, misses, frames that waited, rebuilds"
     );
 }
