@@ -73,7 +73,7 @@ impl ProgressEstimate {
             let rest = self.elapsed_at(now).mul_f64(left as f64 / done as f64);
             format!("about {} left", roughly(rest))
         };
-        Some(format!("ProgressEstimate replicas: {done} of {} done, {outlook}.", done + left))
+        Some(format!("Rebalancing replicas: {done} of {} done, {outlook}.", done + left))
     }
 }
 
@@ -127,7 +127,7 @@ mod tests {
         let mut adopt = |ring: &Ring, at: u64, later: u64| {
             seen.on_ring_adopted(ring, Duration::from_secs(at));
             let sentence = seen.sentence(Duration::from_secs(at + later), false);
-            sentence.map(|text| text.replace("ProgressEstimate replicas: ", "")).unwrap_or_default()
+            sentence.map(|text| text.replace("Rebalancing replicas: ", "")).unwrap_or_default()
         };
         let mut ring = ring_of((1..=4).map(member));
         assert_eq!(adopt(&ring, 0, 0), "");
