@@ -104,8 +104,8 @@ fn a_full_disk_refuses_writes_and_takes_them_again_once_there_is_space() {
     if !waits {
         std::fs::remove_file(&ballast).unwrap();
     }
-    put(&client, "after", &"y".repeat(50_000), Level::Quorum);
     is_so("healthy", "Healthy: all replicas");
+    put(&client, "after", &"y".repeat(50_000), Level::Quorum);
     node.kill();
     let node = start_node(config);
     let client = rt::block_on(Client::connect(&endpoint, client_options())).unwrap();
