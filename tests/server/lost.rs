@@ -22,6 +22,16 @@ fn leave(name: &str, lost: bool) -> ProposedChange {
     ProposedChange::Leave { member: name.to_owned(), lost }
 }
 
+/// Declares killed members lost, as soon as failure detection agrees that they no longer answer.
+fn give_up(cluster: &Cluster, node: usize, names: &[&str]) {
+    let changes = Vec::from_iter(names.iter().map(|name| leave(name, true)));
+    eventually("they no longer answer", || match change(cluster, node, &changes) {
+        Err(why) if why.contains("answers, so its data is not lost") => Err(why),
+        decided => Ok(decided),
+    })
+    .unwrap();
+}
+
 #[test]
 fn a_replica_set_is_restored_after_an_operator_declares_two_disks_lost() {
     let mut cluster = Cluster::start(&[1, 1, 1, 2, 1]);
@@ -45,7 +55,7 @@ fn a_replica_set_is_restored_after_an_operator_declares_two_disks_lost() {
     let refused = change(&cluster, 0, &[leave("n1", true)]).unwrap_err();
     assert!(refused.contains("n1 answers"), "{refused}");
 
-    change(&cluster, 2, &[leave("n3", true), leave("n4", true)]).unwrap();
+    give_up(&cluster, 2, &["n3", "n4"]);
     for node in 0..3 {
         cluster.wait_for(node, |status| {
             status.members == 3 && status.moves.is_empty() && status.health == "healthy"
@@ -91,10 +101,7 @@ fn a_node_that_waits_for_a_lost_disk_catches_up_once_an_operator_gives_it_up() {
     cluster.wait_for(0, |status| status.partitions_unavailable == status.partitions);
     assert!(get(&cluster.client(0), "k1", Level::Quorum).is_err());
 
-    // A member that still counts as up cannot be given up.
-    cluster.wait_for_up(0, 2);
-    cluster.wait_for_up(1, 2);
-    change(&cluster, 0, &[leave("n2", true)]).unwrap();
+    give_up(&cluster, 0, &["n2"]);
     for node in 0..2 {
         cluster.wait_for(node, |status| {
             let catches_up = status
