@@ -124,7 +124,8 @@ fn random_clusters_stay_balanced_and_move_little() {
     // With zones and without: slots moved, and the least possible.
     let mut sums = [(0.0, 0.0); 2];
     let (mut away, mut rates, mut plans) = (0.0, [1.0; 2], 0);
-    for seed in some_of(0..24) {
+    // With zones, the limit at the end holds for a sum over clusters, and not for each of them.
+    for seed in 0..some_of(0..24).end.max(2) {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let most = [6, 20, 60, 200][rng.random_range(0..4)];
         let count = rng.random_range(1..=most);
