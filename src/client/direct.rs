@@ -11,7 +11,7 @@ use std::time::Instant;
 use super::checks::check_protocol;
 use super::connection::{NoReply, SentRequest};
 use super::pool::Route;
-use super::retry_policy::{RetryPolicy, TIMEOUT_GRACE, cap_timeout, within};
+use super::retry_policy::{RetryPolicy, cap_timeout, within};
 use crate::wire::{FailureCode, Frame, Request, Response, SideEffect};
 
 /// Sends a request to the replica of its route. `None` if nothing was sent.
@@ -59,7 +59,7 @@ pub(super) async fn finish(
     if is_unwell {
         route.avoid_replica();
     }
-    let left = deadline.saturating_duration_since(Instant::now() + TIMEOUT_GRACE);
+    let left = deadline.saturating_duration_since(Instant::now() + policy.grace());
     if !is_untaken || left.is_zero() {
         return ControlFlow::Break(ended);
     }

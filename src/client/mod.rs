@@ -223,6 +223,7 @@ pub use crate::wire::{
     ZoneChange, ZoneInfo,
 };
 
+use crate::timeouts::TimeoutFactor;
 use crate::wire::{Consistency, Hello, NAME_BYTES_MAX, Purpose, Request, Response};
 use dial::ClientIdentity;
 use pool::{ConnectTimeouts, Pool};
@@ -265,6 +266,7 @@ pub struct Client<E = ClientError> {
     is_routed: bool,
     /// Whether requests are sent even if their connection has its limit of them in flight.
     exceeds_limit: bool,
+    timeout_factor: TimeoutFactor,
     error: PhantomData<fn() -> E>,
 }
 
@@ -333,6 +335,7 @@ impl Client<RequestError> {
             options: Arc::new(options),
             is_routed: true,
             exceeds_limit: false,
+            timeout_factor: TimeoutFactor::ONE,
             error: PhantomData,
         })
     }
@@ -343,8 +346,8 @@ impl<E: From<RequestError>> Client<E> {
     /// [`ClientError`]. It shares the connection.
     pub fn with_error_type<F: From<RequestError>>(&self) -> Client<F> {
         let (pool, options) = (Arc::clone(&self.pool), Arc::clone(&self.options));
-        let Client { is_routed, exceeds_limit, .. } = *self;
-        Client { pool, options, is_routed, exceeds_limit, error: PhantomData }
+        let Client { is_routed, exceeds_limit, timeout_factor, .. } = *self;
+        Client { pool, options, is_routed, exceeds_limit, timeout_factor, error: PhantomData }
     }
 
     /// A clone that sends all requests to an endpoint, and never connects to other members. Use it
@@ -352,6 +355,13 @@ impl<E: From<RequestError>> Client<E> {
     /// each to every node.
     pub fn endpoints_only(&self) -> Self {
         Client { is_routed: false, ..self.with_error_type() }
+    }
+
+    /// A clone that multiplies the deadlines which [`ClientOptions`] cannot state: the wait for a ring
+    /// change, and the wait for a node's own report of a timeout.
+    #[doc(hidden)]
+    pub fn with_timeout_factor(&self, timeout_factor: TimeoutFactor) -> Self {
+        Client { timeout_factor, ..self.with_error_type() }
     }
 
     /// A clone whose requests do not wait while their connection is full. A node sheds load only

@@ -12,11 +12,12 @@ use super::connection::{Deadlines, NoReply};
 use super::error::{RequestError, Unknown};
 use super::response::PutResponse;
 use crate::rt;
+use crate::timeouts::TimeoutFactor;
 use crate::wire::{Answer, Outcome, Request, Response, SideEffect};
 
 /// The client waits this much longer than the timeout that it gives the node, so that the node's
 /// own report of a timeout can arrive.
-pub(super) const TIMEOUT_GRACE: Duration = Duration::from_millis(500);
+const TIMEOUT_GRACE: Duration = Duration::from_millis(500);
 
 /// The shortest silence of a node after which a read is hedged, that is, sent to another node as
 /// well.
@@ -30,7 +31,9 @@ const RING_CHANGE_TIMEOUT: Duration = Duration::from_secs(22);
 /// The properties of a request that decide whether it is retried, and how its end is reported.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RetryPolicy {
-    pub(super) timeout: Duration,
+    /// The timeout that the node is given.
+    pub(super) node_timeout: Duration,
+    pub(super) factor: TimeoutFactor,
     pub(super) side_effect: SideEffect,
     /// How long the node may wait for a change, in addition to the timeout.
     pub(super) wait: Option<Duration>,
@@ -39,11 +42,21 @@ pub(super) struct RetryPolicy {
 }
 
 impl RetryPolicy {
+    /// See [`TIMEOUT_GRACE`].
+    pub(super) fn grace(&self) -> Duration {
+        TIMEOUT_GRACE * self.factor
+    }
+
+    /// How long the client waits for the reply.
+    pub(super) fn timeout(&self) -> Duration {
+        self.node_timeout + self.grace()
+    }
+
     /// How long the client waits at least, once the request is sent.
     pub(super) fn min_timeout(&self) -> Duration {
         match self.side_effect {
-            SideEffect::Ring => RING_CHANGE_TIMEOUT,
-            SideEffect::None => self.wait.map_or(Duration::ZERO, |wait| wait + self.timeout),
+            SideEffect::Ring => RING_CHANGE_TIMEOUT * self.factor,
+            SideEffect::None => self.wait.map_or(Duration::ZERO, |wait| wait + self.timeout()),
             SideEffect::Write { .. } => Duration::ZERO,
         }
     }
@@ -73,7 +86,7 @@ impl RetryPolicy {
         match self.side_effect {
             SideEffect::None => ended.map_err(|no_reply| match no_reply {
                 NoReply::TimedOut | NoReply::Silent => {
-                    RequestError::Timeout { after: self.timeout }
+                    RequestError::Timeout { after: self.timeout() }
                 }
                 NoReply::Broken(why) => RequestError::Broken(why),
                 NoReply::Protocol(why) => RequestError::Protocol(why),
@@ -113,7 +126,7 @@ impl RetryPolicy {
     fn describe_no_reply(&self, no_reply: NoReply) -> String {
         match no_reply {
             NoReply::TimedOut | NoReply::Silent => {
-                format!("no answer within {:?}", self.timeout.max(self.min_timeout()))
+                format!("no answer within {:?}", self.timeout().max(self.min_timeout()))
             }
             NoReply::Broken(why) => why,
             NoReply::Protocol(why) => format!("the node broke the protocol: {why}"),

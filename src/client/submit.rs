@@ -20,7 +20,7 @@ use super::direct;
 use super::error::RequestError;
 use super::invalid::InvalidRequest;
 use super::pool::{Pool, Route};
-use super::retry_policy::{RetryPolicy, TIMEOUT_GRACE, cap_timeout, within};
+use super::retry_policy::{RetryPolicy, cap_timeout, within};
 use crate::ring::{Epoch, Token};
 use crate::rt;
 use crate::wire::{FailureCode, Frame, Message, Outcome, Request, Response, SideEffect};
@@ -47,7 +47,7 @@ impl<E: From<RequestError>> Client<E> {
     /// Sends any request and waits for its response, with the retries of [`Client::submit`].
     pub(crate) async fn execute(&self, request: Request) -> Result<Response, RequestError> {
         let (mut frame, policy) = self.prepare(request)?;
-        let deadline = Instant::now() + policy.timeout;
+        let deadline = Instant::now() + policy.timeout();
         let mut tries = self.pool.len() + 1;
         // The first attempt of a hedged read. Its silent node may still be the first to answer.
         let mut earlier: Option<SentRequest> = None;
@@ -75,7 +75,7 @@ impl<E: From<RequestError>> Client<E> {
                 None => (&mut sent).await,
                 Some(silent) => (&mut sent).or(reply_or_pending(silent)).await,
             };
-            let left = deadline.saturating_duration_since(Instant::now() + TIMEOUT_GRACE);
+            let left = deadline.saturating_duration_since(Instant::now() + policy.grace());
             match &ended {
                 Err(NoReply::Silent) => {
                     cap_timeout(&mut frame.message, left);
@@ -126,7 +126,7 @@ impl<E: From<RequestError>> Client<E> {
         is_lacking: impl Fn(&Response) -> bool,
     ) -> Option<Response> {
         let (mut frame, policy) = self.prepare(request).ok()?;
-        let deadline = Instant::now() + policy.timeout;
+        let deadline = Instant::now() + policy.timeout();
         let in_use = within(deadline, pin!(self.pool.connection())).await.ok()?.ok()?;
         self.retry_at_others(&in_use, &mut frame, &policy, deadline, is_lacking).await?.ok()
     }
@@ -146,7 +146,7 @@ impl<E: From<RequestError>> Client<E> {
         let reply = deadline + policy.wait.unwrap_or_default();
         let deadlines =
             Deadlines { reply, silence: None, needs_live_node: has_effect, exceeds_limit: false };
-        let send_by = deadline - TIMEOUT_GRACE;
+        let send_by = deadline - policy.grace();
         let time_left = || send_by.checked_duration_since(Instant::now());
         let mut asked = vec![refusing.endpoint];
         loop {
@@ -183,7 +183,7 @@ impl<E: From<RequestError>> Client<E> {
 
     pub(super) async fn start_request(&self, request: Request) -> Result<Pending<E>, E> {
         let (mut frame, policy) = self.prepare(request)?;
-        let deadline = Instant::now() + policy.timeout;
+        let deadline = Instant::now() + policy.timeout();
         let route = self.route(&frame, &policy);
         let direct = match &route {
             Some(route) => direct::send(route, &mut frame, &policy, (deadline, false)).await,
@@ -227,7 +227,7 @@ impl<E: From<RequestError>> Client<E> {
     ) -> Result<SentRequest, RequestError> {
         let sending = pin!(self.send(frame, policy.deadlines(deadline, elsewhere)));
         let sent = within(deadline, sending).await;
-        sent.unwrap_or(Err(RequestError::Timeout { after: policy.timeout }))
+        sent.unwrap_or(Err(RequestError::Timeout { after: policy.timeout() }))
     }
 
     fn prepare(&self, request: Request) -> Result<(Frame<Request>, RetryPolicy), RequestError> {
@@ -239,7 +239,8 @@ impl<E: From<RequestError>> Client<E> {
         };
         let wait = request.wait_ms().map(duration_of);
         let policy = RetryPolicy {
-            timeout: timeout + TIMEOUT_GRACE,
+            node_timeout: timeout,
+            factor: self.timeout_factor,
             side_effect: spec.effect,
             wait,
             exceeds_limit: self.exceeds_limit,

@@ -165,9 +165,7 @@ fn a_change_whose_leader_dies_is_unknown_and_its_repeat_waits_for_the_next_leade
     let error = Ended::of(command.wait_with_output().expect("it ends")).with(5).err;
     assert!(error.contains("may have changed") && error.contains("bucket list"), "{error}");
 
-    // The others have just been paused, so they take several times as long to suspect the leader. Their
-    // own deadline allows for that under the tests' factor, and the client's 22 s are not multiplied.
-    others[0].run(&[&set[..], &["--timeout", "4m"]].concat()).with(0);
+    others[0].run(&set).with(0);
     for peer in others {
         assert!(peer.run(&["bucket", "list"]).with(0).out.contains("carts"), "a majority has it");
     }

@@ -185,11 +185,14 @@ impl Cluster {
 
     fn client(&self, node: usize) -> Client {
         let (endpoint, options) = ([self.addrs[node].to_string()], client_options());
-        let Some(secrets) = &self.secrets else {
-            return rt::block_on(Client::connect(&endpoint, options)).unwrap();
+        let connected = match &self.secrets {
+            None => rt::block_on(Client::connect(&endpoint, options)),
+            Some(secrets) => {
+                let credentials = Credentials::from(Secrets::read(secrets).unwrap());
+                rt::block_on(Client::connect_with(&endpoint, options, credentials))
+            }
         };
-        let credentials = Credentials::from(Secrets::read(secrets).unwrap());
-        rt::block_on(Client::connect_with(&endpoint, options, credentials)).unwrap()
+        connected.unwrap().with_timeout_factor(tools::timeout_factor())
     }
 
     /// Waits until every node can reach every other one.

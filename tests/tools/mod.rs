@@ -51,6 +51,11 @@ pub fn node_options() -> NodeOptions {
     options
 }
 
+/// The factor of this test's deadlines.
+pub fn timeout_factor() -> TimeoutFactor {
+    FACTOR.get()
+}
+
 /// The options of a client in this process.
 pub fn client_options() -> ClientOptions {
     let defaults = ClientOptions::default();

@@ -86,6 +86,7 @@ pub(crate) struct Dialler {
     options: ClientOptions,
     /// How long one endpoint may take to accept a client.
     limit: Duration,
+    factor: TimeoutFactor,
 }
 
 impl Dialler {
@@ -96,7 +97,7 @@ impl Dialler {
         options.timeout = common.timeout.unwrap_or(options.timeout);
         // A long timeout must not delay the failover to another endpoint.
         options.connect_timeout = options.connect_timeout.min(limit);
-        Dialler { options, limit }
+        Dialler { options, limit, factor: common.timeout_factor }
     }
 
     pub(crate) async fn open(
@@ -104,7 +105,8 @@ impl Dialler {
         endpoints: &[String],
         credentials: Option<Credentials>,
     ) -> Result<Client, RequestError> {
-        Client::open_within(self.limit, endpoints, self.options, credentials).await
+        let client = Client::open_within(self.limit, endpoints, self.options, credentials).await?;
+        Ok(client.with_timeout_factor(self.factor))
     }
 }
 

@@ -31,6 +31,7 @@ use crate::server::metrics::descriptors::raise_limit;
 use crate::server::network::dual_stack::SecondAddresses;
 use crate::server::network::greet;
 use crate::server::network::listen::canonical;
+use crate::timeouts::TimeoutFactor;
 use crate::wire::{self, Greeting, Kind, Refusal};
 
 /// How long connecting may take, and then the other node's answer.
@@ -68,6 +69,7 @@ pub(super) struct DatagramLinks {
     accepted: BTreeMap<SocketAddr, Sender<Vec<u8>>>,
     arrivals: Sender<Arrival>,
     max_links: usize,
+    dial_timeout: Duration,
 }
 
 /// An address to which this node dials.
@@ -99,7 +101,10 @@ impl Link {
 
 impl DatagramLinks {
     /// Starts without links. Also returns the queue of the datagrams that arrive on links.
-    pub(super) fn new(secrets: Arc<NodeSecrets>) -> (Self, Receiver<Arrival>) {
+    pub(super) fn new(
+        secrets: Arc<NodeSecrets>,
+        factor: TimeoutFactor,
+    ) -> (Self, Receiver<Arrival>) {
         let (arrivals, arrived) = async_channel::bounded(MAX_QUEUED);
         let links = DatagramLinks {
             secrets,
@@ -108,6 +113,7 @@ impl DatagramLinks {
             accepted: BTreeMap::new(),
             arrivals,
             max_links: (raise_limit() / 16).clamp(8, MAX_LINKS),
+            dial_timeout: DIAL_TIMEOUT * factor,
         };
         (links, arrived)
     }
@@ -243,9 +249,10 @@ impl DatagramLinks {
         let told = Arc::clone(&outcome);
         let relay = self.relay(to, waiting);
         let second_addresses = self.second_addresses.clone();
+        let timeout = self.dial_timeout;
         rt::spawn(async move {
-            let attempt = |addr| relay.secrets.connect(addr, DIAL_TIMEOUT);
-            let opened = open(second_addresses.connect(to, attempt).await).await;
+            let attempt = |addr| relay.secrets.connect(addr, timeout);
+            let opened = open(second_addresses.connect(to, attempt).await, timeout).await;
             let reached = |stream: &Stream| stream.socket().peer_addr().map_or(to, canonical);
             told.get_or_init(|| opened.as_ref().map(reached).map_err(|why| *why));
             if let Ok(stream) = opened {
@@ -320,7 +327,7 @@ impl Relay {
 }
 
 /// Opens a link on a new connection. Both sides begin with an empty frame.
-async fn open(connected: io::Result<Stream>) -> Result<Stream, Dialled> {
+async fn open(connected: io::Result<Stream>, timeout: Duration) -> Result<Stream, Dialled> {
     let mut stream = connected.map_err(|error| match error.kind() {
         ErrorKind::ConnectionRefused => Dialled::Refused,
         ErrorKind::TimedOut => Dialled::TimedOut,
@@ -333,7 +340,7 @@ async fn open(connected: io::Result<Stream>) -> Result<Stream, Dialled> {
         write(&mut stream, &[]).await?;
         greet::read_frame(&mut stream).await
     };
-    let Ok(Ok((header, body))) = rt::timeout(DIAL_TIMEOUT, answer).await else {
+    let Ok(Ok((header, body))) = rt::timeout(timeout, answer).await else {
         return Err(Dialled::NoNode);
     };
     if header.kind == Kind::Datagram {

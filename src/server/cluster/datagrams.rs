@@ -23,6 +23,7 @@ use crate::server::network::dual_stack::SecondAddresses;
 use crate::server::network::links::Links;
 use crate::server::network::listen::canonical;
 use crate::server::notices::Notices;
+use crate::timeouts::TimeoutFactor;
 use crate::wire::datagram::{Datagram, FounderInfo, Hello};
 
 /// The size of the receive buffer. It is larger than any valid datagram, so a truncated one is
@@ -67,9 +68,10 @@ impl Datagrams {
         addr: SocketAddr,
         secrets: &Arc<NodeSecrets>,
         cuts: Links,
+        factor: TimeoutFactor,
     ) -> Self {
         let security = secrets.current();
-        let (links, arrived) = DatagramLinks::new(Arc::clone(secrets));
+        let (links, arrived) = DatagramLinks::new(Arc::clone(secrets), factor);
         Datagrams {
             is_ipv6: socket.local_addr().is_ok_and(|addr| addr.is_ipv6()),
             socket,

@@ -149,7 +149,8 @@ impl Node {
         if let Some(ring) = state.ring.as_ref().filter(|_| is_restored) {
             secrets.follow_ring(ring);
         }
-        let mut datagrams = Datagrams::new(udp, advertise, &secrets, config.links.clone());
+        let mut datagrams =
+            Datagrams::new(udp, advertise, &secrets, config.links.clone(), options.timeout_factor);
         let peers =
             Peers { datagrams: &mut datagrams, secrets: &secrets, config: &control, listens: addr };
         let startup = Startup {
