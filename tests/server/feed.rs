@@ -6,7 +6,7 @@ use std::thread;
 use ringdove::client::{Client, Feed, FeedCursor, FeedEvent, Level};
 use ringdove::rt::{self, block_on};
 
-use crate::watches::write;
+use crate::watches::{write, write_despite_faults};
 use crate::{Cluster, TIMEOUT, eventually, key, put};
 
 /// The next event. Errors that a retry may mend are skipped.
@@ -81,7 +81,7 @@ fn consumers_miss_nothing_while_a_node_dies_and_another_joins() {
                 40 => cluster.wait_for_up(3, 4),
                 _ => {}
             }
-            write(&writer, name, number);
+            write_despite_faults(&writer, name, number);
         }
     });
 }

@@ -64,9 +64,7 @@ fn a_replica_set_is_restored_after_an_operator_declares_two_disks_lost() {
     for number in 0..60 {
         let name = format!("k{number}");
         for node in 0..3 {
-            let got = eventually("a read of all replicas", || {
-                get(&cluster.client(node), &name, Level::All).map_err(|error| error.to_string())
-            });
+            let got = get(&cluster.client(node), &name, Level::All).unwrap();
             assert_eq!(values(&got), [format!("v{number}")]);
         }
     }
@@ -112,9 +110,7 @@ fn a_node_that_waits_for_a_lost_disk_catches_up_once_an_operator_gives_it_up() {
         });
     }
     for number in 0..30 {
-        let got = eventually("a read of both replicas", || {
-            get(&cluster.client(1), &format!("k{number}"), Level::All).map_err(|e| e.to_string())
-        });
+        let got = get(&cluster.client(1), &format!("k{number}"), Level::All).unwrap();
         assert_eq!(values(&got), [format!("v{number}")]);
     }
 }
@@ -170,11 +166,7 @@ fn a_majority_that_was_gone_for_good_comes_back_with_what_only_it_had() {
     }
     for number in 0..60 {
         let name = format!("k{number}");
-        let got = eventually("a read of all replicas", || {
-            let got = get(&cluster.client(number % 5), &name, Level::All);
-            let got = got.map_err(|error| error.to_string())?;
-            if got.values.is_empty() { Err(format!("{name} is gone")) } else { Ok(got) }
-        });
+        let got = get(&cluster.client(number % 5), &name, Level::All).unwrap();
         assert_eq!(values(&got), [format!("v{number}")]);
     }
 }

@@ -50,9 +50,8 @@ impl Cluster {
         });
         let client = self.client(node);
         for number in 0..20 {
-            let read =
-                || get(&client, &format!("k{number}"), Level::All).map_err(|why| why.to_string());
-            assert_eq!(values(&eventually("all replicas answer", read)), ["v"]);
+            let got = get(&client, &format!("k{number}"), Level::All).unwrap();
+            assert_eq!(values(&got), ["v"]);
         }
     }
 

@@ -42,8 +42,14 @@ impl Cluster {
     }
 }
 
-/// Overwrites a key with a number, at any node that serves.
+/// Overwrites a key with a number.
 pub fn write(client: &Client, name: &str, number: usize) {
+    block_on(client.put(&key(name), number.to_string()).level(Level::Quorum).strict().send())
+        .unwrap();
+}
+
+/// Like [`write`] while nodes die, which leaves the outcome of the writes in flight unknown.
+pub fn write_despite_faults(client: &Client, name: &str, number: usize) {
     let (key, operation) = (key(name), rand::random());
     eventually("a put succeeds", || {
         let put = client.put(&key, number.to_string()).level(Level::Quorum).operation(operation);
@@ -120,7 +126,7 @@ fn watchers_reach_the_final_state_while_nodes_die_and_join() {
                 25 => cluster.nodes[2].take().unwrap().stop(),
                 _ => {}
             }
-            names.iter().for_each(|name| write(&writer, name, number));
+            names.iter().for_each(|name| write_despite_faults(&writer, name, number));
         }
     });
 }
