@@ -69,6 +69,16 @@ fn the_error_names_the_step_that_has_failed() {
     assert_says(&get(free_addr(), &[]), "the TCP connection failed: Connection refused");
 }
 
+#[test]
+fn the_timeout_also_limits_the_handshake_with_a_redis_server() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let mute = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let source = format!("redis://{}", mute.local_addr().expect("bound"));
+    let ended = peer.run(&["import", &source, "--timeout", "10s"]);
+    assert_says(&ended.with(1), "no answer within 10s during the protocol handshake");
+}
+
 /// The number of instructions that a write at this node takes the command.
 fn instructions(peer: &Peer, more: &[&str]) -> u64 {
     let mut command = Command::new("valgrind");

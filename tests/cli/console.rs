@@ -2,7 +2,7 @@
 
 use std::fs::Permissions;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
@@ -143,6 +143,17 @@ fn the_proxy_moves_on_to_the_next_endpoint_and_says_when_none_answers() {
         assert_eq!(node.stop(), 0);
     }
     assert_eq!(json_of(&proxy.ask("GET /v1/status", "", ""))["error"]["code"], "unreachable");
+}
+
+#[test]
+fn the_proxy_sends_no_request_to_an_endpoint_that_only_accepts_connections() {
+    let dir = directory();
+    let node = Peer::start(dir.path());
+    let mute = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let endpoints = format!("{},{}", mute.local_addr().expect("bound"), node.addr);
+    let proxy = Proxy::start(ringdove(&["console", "--endpoint", &endpoints, "--timeout", "10s"]));
+    let id = json_of(&get(&node, "/v1/node", "*/*"))["id"].clone();
+    assert_eq!(json_of(&proxy.ask("GET /v1/node", "", ""))["id"], id);
 }
 
 #[test]

@@ -265,8 +265,8 @@ pub(crate) struct StatusArgs {
     /// Exit with 8 unless the cluster is healthy
     #[arg(long, env = "RINGDOVE_CHECK", hide_env = true, value_parser = switch())]
     pub check: bool,
-    /// Wait until each endpoint reports the same healthy cluster, at most this long; exit with 8 if
-    /// one does not, or with 6 if one cannot be reached
+    /// Wait until each endpoint reports the same healthy cluster, and ask again for this long; exit
+    /// with 8 if one does not, or with 6 if one cannot be reached
     #[arg(
         long,
         value_name = "TIME",

@@ -138,6 +138,7 @@ impl Forwarder {
         let limits = ResponseLimits {
             // The addresses are tried one after the other, so each has a deadline of its own.
             connect: DialDeadline::after(self.timeouts.connect),
+            needs_live_node: true,
             time: RESPONSE_TIMEOUT * self.timeouts.factor + wait,
             bytes: RESPONSE_BYTES_MAX,
         };

@@ -119,8 +119,12 @@ async fn fetch(context: &NodeContext, member: &Member) -> Option<Figures> {
     let credentials = context.secrets.current().map(|it| Credentials::from(it.secrets().clone()));
     let request = Request::get("/v1/node").body(Bytes::new()).expect("a valid path");
     let time = MEMBER_TIMEOUT * context.timeout_factor;
-    let limits =
-        ResponseLimits { connect: DialDeadline::after(time), time, bytes: FIGURES_BYTES_MAX };
+    let limits = ResponseLimits {
+        connect: DialDeadline::after(time),
+        needs_live_node: false,
+        time,
+        bytes: FIGURES_BYTES_MAX,
+    };
     let sent = context.http.client.send(member.addr, credentials.as_ref(), request, limits);
     let response = sent
         .await

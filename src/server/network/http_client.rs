@@ -17,7 +17,7 @@ use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Request, Response, StatusCode};
 use smol_hyper::rt::FuturesIo;
 
-use crate::dial::DialDeadline;
+use crate::dial::{DialDeadline, DialError, DialStep};
 use crate::http::FullResponse;
 use crate::rt;
 use crate::security::Credentials;
@@ -42,6 +42,9 @@ pub(in crate::server) enum SendError {
 pub(in crate::server) struct ResponseLimits {
     /// When a new connection must be open, if one is needed.
     pub(in crate::server) connect: DialDeadline,
+    /// Whether a node must have answered on a new connection by then. Otherwise one that hangs is noticed
+    /// only after it may have received the request.
+    pub(in crate::server) needs_live_node: bool,
     pub(in crate::server) time: Duration,
     pub(in crate::server) bytes: usize,
 }
@@ -92,7 +95,7 @@ impl HttpClient {
     ) -> Result<FullResponse, SendError> {
         let mut connection = match self.take_idle(to) {
             Some(connection) => connection,
-            None => Connection::open(to, credentials, limits.connect).await?,
+            None => Connection::open(to, credentials, limits).await?,
         };
         let response = rt::timeout(limits.time, connection.exchange(request, limits.bytes)).await;
         let response = response.map_err(|_| late(limits.time))??;
@@ -112,7 +115,7 @@ impl HttpClient {
         request: Request<Bytes>,
         limits: ResponseLimits,
     ) -> Result<Response<StreamedBody>, SendError> {
-        let mut connection = Connection::open(to, credentials, limits.connect).await?;
+        let mut connection = Connection::open(to, credentials, limits).await?;
         let response = rt::timeout(limits.time, connection.begin(request)).await;
         let response = response.map_err(|_| late(limits.time))??;
         Ok(response.map(|body| StreamedBody { body, _connection: connection }))
@@ -134,8 +137,9 @@ impl Connection {
     async fn open(
         to: SocketAddr,
         credentials: Option<&Credentials>,
-        deadline: DialDeadline,
+        limits: ResponseLimits,
     ) -> Result<Self, SendError> {
+        let deadline = limits.connect;
         let connected = deadline.connect(to, credentials).await;
         let (stream, token) = connected.map_err(|error| SendError::NotSent(error.why))?;
         let authorization = token.map(|token| {
@@ -150,7 +154,17 @@ impl Connection {
         // The driver's errors reach the request that they affect.
         let driving = async move { drop(driver.await) };
         rt::spawn(driving.or(async move { _ = closed.recv().await })).detach();
-        Ok(Connection { to, sender, authorization, _open: open })
+        let mut connection = Connection { to, sender, authorization, _open: open };
+        // The kernel completes a TCP connection by itself, but a TLS handshake needs the node.
+        if limits.needs_live_node && credentials.is_none() {
+            let probe = Request::get("/health/live").body(Bytes::new()).expect("a valid path");
+            let failed = |error: DialError| SendError::NotSent(error.why);
+            rt::timeout(deadline.left(), connection.exchange(probe, limits.bytes))
+                .await
+                .map_err(|_| failed(deadline.missed(DialStep::Hello)))?
+                .map_err(|error| failed(DialError::of(DialStep::Hello, error)))?;
+        }
+        Ok(connection)
     }
 
     async fn exchange(

@@ -53,8 +53,7 @@ pub(super) struct Server {
 impl Server {
     /// Connects, and logs in.
     pub(super) fn connect(location: &Location) -> io::Result<Self> {
-        let mut stream = log_in(location)?;
-        let run_id = run_id(&mut stream)?;
+        let (stream, run_id) = shake_hands(location)?;
         Ok(Server { location: location.clone(), database: 0, run_id, has_cursor: false, stream })
     }
 
@@ -90,8 +89,7 @@ impl Server {
     }
 
     fn reconnect(&mut self) -> io::Result<()> {
-        let mut stream = log_in(&self.location)?;
-        let run_id = run_id(&mut stream)?;
+        let (mut stream, run_id) = shake_hands(&self.location)?;
         if self.has_cursor && (run_id.is_none() || run_id != self.run_id) {
             return Err(io::Error::other(match run_id {
                 Some(_) => "it has restarted or failed over while its keys were listed",
@@ -137,8 +135,21 @@ impl Server {
     }
 }
 
-/// Opens a connection, and logs in.
-fn log_in(location: &Location) -> io::Result<Stream> {
+impl Location {
+    /// The limit on each handshake. Redis does them on the thread that runs its commands, so by default
+    /// they may take as long as those.
+    fn handshake_timeout(&self) -> Duration {
+        self.timeout.unwrap_or(SILENCE_MAX)
+    }
+
+    /// The error of a handshake that has not ended in time.
+    fn missed(&self, step: DialStep) -> io::Error {
+        io::Error::other(DialDeadline::after(self.handshake_timeout()).missed(step).why)
+    }
+}
+
+/// Opens a connection, and logs in. Also returns the ID of the server's process, if it tells that.
+fn shake_hands(location: &Location) -> io::Result<(Stream, Option<String>)> {
     let Location { address, other_names, .. } = location;
     let mut opened = open(location, &address.host);
     for name in other_names.iter().filter(|it| !it.is_empty()) {
@@ -146,12 +157,22 @@ fn log_in(location: &Location) -> io::Result<Stream> {
             opened = open(location, name);
         }
     }
-    let mut stream = opened?;
+    let (mut stream, socket) = opened?;
+    let greeted = log_in(&mut stream, address).and_then(|()| run_id(&mut stream));
+    let run_id = greeted.map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => location.missed(DialStep::Hello),
+        _ => error,
+    })?;
+    socket.set_read_timeout(Some(SILENCE_MAX))?;
+    Ok((stream, run_id))
+}
+
+fn log_in(stream: &mut Stream, address: &RedisAddress) -> io::Result<()> {
     if let Some(password) = &address.password {
         let login = [&b"AUTH"[..], &address.user, password];
         let login = Vec::from_iter(login.into_iter().filter(|it| !it.is_empty()));
         // A Sentinel often has no password, although its primary has.
-        if let SourceReply::Error(why) = exchange(&mut stream, &[login])?.remove(0)
+        if let SourceReply::Error(why) = exchange(stream, &[login])?.remove(0)
             && !why.contains("without any password configured")
         {
             // A server that does not know the command would quote the password in its error.
@@ -159,17 +180,15 @@ fn log_in(location: &Location) -> io::Result<Stream> {
             return Err(io::Error::other(format!("it refuses the login with {code}")));
         }
     }
-    Ok(stream)
+    Ok(())
 }
 
-/// Opens a connection. With TLS, the server's certificate must have this name.
-fn open(location: &Location, name: &str) -> io::Result<Stream> {
+/// Opens a connection, and also returns its socket. With TLS, the server's certificate must have this name.
+fn open(location: &Location, name: &str) -> io::Result<(Stream, TcpStream)> {
     let socket = dial(location)?;
     socket.set_nodelay(true)?;
     socket.set_write_timeout(Some(SILENCE_MAX))?;
-    // Redis does the handshake on the thread that runs its commands, so by default it may take as long.
-    let limit = location.timeout.unwrap_or(SILENCE_MAX);
-    socket.set_read_timeout(Some(limit))?;
+    socket.set_read_timeout(Some(location.handshake_timeout()))?;
     let same_socket = socket.try_clone()?;
     let mut stream: Box<dyn BlockingStream> = match location.address.uses_tls {
         true => connect_to_foreign_server(socket, name)?,
@@ -177,13 +196,10 @@ fn open(location: &Location, name: &str) -> io::Result<Stream> {
     };
     // This does the handshake.
     stream.flush().map_err(|error| match error.kind() {
-        io::ErrorKind::WouldBlock => {
-            io::Error::other(DialDeadline::after(limit).missed(DialStep::Tls).why)
-        }
+        io::ErrorKind::WouldBlock => location.missed(DialStep::Tls),
         _ => error,
     })?;
-    same_socket.set_read_timeout(Some(SILENCE_MAX))?;
-    Ok(BufReader::with_capacity(64 << 10, stream))
+    Ok((BufReader::with_capacity(64 << 10, stream), same_socket))
 }
 
 fn exchange<A: AsRef<[u8]>>(
@@ -199,7 +215,9 @@ fn exchange<A: AsRef<[u8]>>(
 
 fn explained(error: io::Error) -> io::Error {
     match error.kind() {
-        io::ErrorKind::WouldBlock => io::Error::other("it has not answered for a minute"),
+        kind @ io::ErrorKind::WouldBlock => {
+            io::Error::new(kind, "it has not answered for a minute")
+        }
         _ => error,
     }
 }
