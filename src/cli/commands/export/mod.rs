@@ -43,9 +43,12 @@ type ListedPages = Arc<Mutex<Vec<ListedPage>>>;
 /// The cursor that continues an export at a line. In token order that is the start of its page.
 fn cursor_at(pages: &[ListedPage], line: u64) -> Option<String> {
     let page = pages.iter().rev().find(|page| page.first <= line)?;
-    let key = page.keys.get((line - page.first) as usize);
-    let cursor =
-        key.map_or_else(|| page.cursor.clone(), |it| KeyBounds::cursor_at(&it.info.name()));
+    let cursor = match (page.keys.get((line - page.first) as usize), page.keys.last()) {
+        (Some(key), _) => KeyBounds::cursor_at(&key.info.name()),
+        // The export was stopped after its last key. A zero byte makes the next name in byte order.
+        (None, Some(last)) => KeyBounds::cursor_at(&[last.info.name(), vec![0]].concat()),
+        (None, None) => page.cursor.clone(),
+    };
     Some(cursor).filter(|cursor| !cursor.is_empty())
 }
 
@@ -88,7 +91,12 @@ pub(crate) async fn export(
     let source = bulk::ExportSource { keys: Box::new(lines), had_quorum, redis };
     let (ended, left) = bulk::export(common, args, source, output).await;
     if output.is_closed() {
-        return Ok(Exit::Ok);
+        if !matches!(ended, Ok(Exit::Interrupted)) {
+            return Ok(Exit::Ok);
+        }
+        // Ctrl-C ends a whole pipeline, and nobody knows which lines its other programs have stored.
+        output.note("interrupted, and the output is closed: this export cannot be continued");
+        return ended;
     }
     let ended = match ended {
         // All keys were read, so the listing thread has ended, with or without an error.
@@ -176,6 +184,7 @@ mod tests {
         ];
         assert_eq!(cursor_at(&pages, 6), Some(KeyBounds::cursor_at(b"b\0f")));
         assert_eq!(cursor_at(&pages, 7).as_deref(), Some("third"));
+        assert_eq!(cursor_at(&pages[..2], 7), Some(KeyBounds::cursor_at(b"b\0f\0")));
         assert_eq!(cursor_at(&pages, 2), None, "it must begin again");
     }
 }
