@@ -34,6 +34,7 @@ fn man_pages_and_completions_have_what_the_short_help_leaves_out() {
     run(&["manual", out.path().to_str().expect("a path in UTF-8")]).with(0);
     let read = |file: &str| read_to_string(out.path().join(file)).expect("it was written");
     let short = run(&["put", "-h"]).with(0).out;
+    assert!(!short.contains("timeout-factor"), "a hidden flag is named: {short}");
     let long = run(&["put", "--help"]).with(0).out;
     let page = read("man/ringdove-put.1");
     for words in ["The node to ask", "Retry a write", "Of several conditional writes"] {

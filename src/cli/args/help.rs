@@ -183,7 +183,7 @@ fn is_rare(arg: &Arg) -> bool {
 }
 
 fn flag_names(command: &Command, is_wanted: fn(&Arg) -> bool) -> impl Iterator<Item = String> {
-    let wanted = command.get_arguments().filter(move |arg| is_wanted(arg));
+    let wanted = command.get_arguments().filter(move |arg| is_wanted(arg) && !arg.is_hide_set());
     wanted.filter_map(Arg::get_long).map(|long| format!("--{long}"))
 }
 
