@@ -582,6 +582,7 @@ fn the_tour_does_what_it_tells() {
     for part in ["tea, milk, bread", "Why they conflict", "That was it"] {
         assert!(ended.out.contains(part), "{part}: {}", ended.out);
     }
+    assert!(!ended.out.contains("No answer from"), "{}", ended.out);
     let small = run(&["demo", "--tour", "--nodes", "3"]).with(2);
     assert!(small.err.contains("five nodes"), "{}", small.err);
 }

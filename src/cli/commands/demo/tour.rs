@@ -24,6 +24,7 @@ struct Step {
 
 /// The number of keys that the tour may try.
 const KEYS: usize = 200;
+const LIST_SIBLINGS: &str = "siblings list";
 
 pub(super) fn tour(session: &mut Session, terminal: bool) -> Result<Exit, CliError> {
     let names = session.nodes.names();
@@ -38,6 +39,9 @@ pub(super) fn tour(session: &mut Session, terminal: bool) -> Result<Exit, CliErr
         session.output.print(format!("\n{}", wrapped(&step.says, "# ", "# ", width)));
         for (line, expected) in &step.types {
             pause(session, terminal);
+            if line == LIST_SIBLINGS {
+                await_anti_entropy(session)?;
+            }
             run(session, line, *expected)?;
         }
     }
@@ -109,7 +113,7 @@ fn steps(key: &str, near: &str, left: &[String], right: &[String]) -> Vec<Step> 
                 .to_owned(),
             &[
                 (format!("get {key}"), Exit::Conflict),
-                ("siblings list".to_owned(), Exit::Ok),
+                (LIST_SIBLINGS.to_owned(), Exit::Ok),
             ],
         ),
         step(
@@ -125,7 +129,7 @@ fn steps(key: &str, near: &str, left: &[String], right: &[String]) -> Vec<Step> 
             &[
                 (format!("siblings resolve {key} --value 'tea, milk, bread'"), Exit::Ok),
                 (format!("get {key} -r all @{c}"), Exit::Ok),
-                ("siblings list".to_owned(), Exit::Ok),
+                (LIST_SIBLINGS.to_owned(), Exit::Ok),
             ],
         ),
     ]
@@ -158,6 +162,15 @@ fn straddling_key(session: &Session, left: &[String]) -> Result<(String, String)
             "nothing was written",
             "start the tour again: the nodes then get other random IDs",
         ))
+    })
+}
+
+/// Waits until the replicas have compared their data. Until then a list warns that it may be incomplete.
+fn await_anti_entropy(session: &Session) -> Result<(), CliError> {
+    session.nodes.wait("all replicas have caught up", || {
+        let answer =
+            session.nodes.ask(session.current, Question::Siblings { bucket: None, limit: 1 });
+        matches!(answer, Some(Answer::Siblings(list)) if list.missing.is_empty())
     })
 }
 
