@@ -29,7 +29,7 @@ const LAYERS: [(&str, &str); 27] = [
     ("control", "checksum fields key pack rules causality ring types wire timeouts"),
     ("security", "key wire rt text"),
     ("dial", "rt security"),
-    ("client", "fields key pack rules causality ring types wire rt security dial"),
+    ("client", "fields key pack rules causality ring types wire rt security dial timeouts"),
     ("merge", "wire text"),
     ("render", "fields key pack rules causality ring types wire storage client merge"),
     ("http", "key causality ring types wire client render security text"),
