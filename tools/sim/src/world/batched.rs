@@ -13,6 +13,7 @@ use ringdove::wire::{
 
 use crate::batched::Connection;
 use crate::event_queue::{Destination, SimEvent};
+use crate::history::{History, OpId};
 use crate::world::{HANDOFF, World};
 
 /// The requests that are in a batch.
@@ -36,6 +37,22 @@ struct SentBatch {
     senders: Vec<Option<Sender>>,
     /// How many of its commands were served.
     served: usize,
+    /// The overwrites among those.
+    overwrites: Vec<OpId>,
+}
+
+impl SentBatch {
+    /// Notes that an overwrite was served. A key's only replica sends no frames, so the observer never sees
+    /// a value that is replaced within its batch. The commands for one key run in their order, so each
+    /// has seen those.
+    fn note_overwrite(&mut self, history: &mut History, op: OpId) {
+        let key = history.op(op).key;
+        let is_unobserved =
+            |it: &OpId| history.op(*it).key == key && history.op(*it).dots.is_empty();
+        let replaced = Vec::from_iter(self.overwrites.iter().copied().filter(is_unobserved));
+        history.op_mut(op).seen.extend(replaced);
+        self.overwrites.push(op);
+    }
 }
 
 impl World {
@@ -70,7 +87,7 @@ impl World {
         });
         let origin = BatchOrigin { driver: 0, batch: self.batches.sent.len() as u64 };
         let senders = senders.into_iter().map(Some).collect();
-        self.batches.sent.push(SentBatch { senders, served: 0 });
+        self.batches.sent.push(SentBatch { senders, served: 0, overwrites: Vec::new() });
         self.step(to.node, to.shard, Event::Commands(origin, batch.finish()));
     }
 
@@ -95,6 +112,12 @@ impl World {
                     sent.served += 1;
                     counts.batched += 1;
                     counts.shared_batches += u64::from(sent.served == 2);
+                    let history = &mut self.cluster.history;
+                    if let Request::Put(write) = &connection.request.message
+                        && let Some(op) = history.by_operation(write.put.operation)
+                    {
+                        sent.note_overwrite(history, op);
+                    }
                     connection.end(bytes)
                 }
                 BatchedReply::Unknown { confirmed, needed } => {

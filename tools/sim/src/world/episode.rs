@@ -37,8 +37,12 @@ const SHIELDED_WITHIN: Duration = Duration::from_secs(5);
 const SHIELDED_WITHIN_IF_LARGE: Duration = Duration::from_secs(11);
 /// Three times the longest that a call takes while a node is stopped.
 const QUICK: Duration = Duration::from_millis(150);
-/// For how long a disk must have worked before its node is used again.
+/// For how long after the trouble a node with a bad disk is still avoided, if its disk was slow to the end.
 const AVOIDED_FOR: Duration = Duration::from_secs(5);
+/// A node cannot know that its disk is slow while that is idle, or before an fsync has lasted this long.
+const NOTICED_AFTER: Duration = Duration::from_secs(3);
+/// For how long it is avoided after it could last know that: 10 s, less two ticks of its watchdog.
+const AVOIDED_SINCE_NOTICED: Duration = Duration::from_millis(9_500);
 /// How long the cluster may take to be healthy again.
 const RECOVERED_WITHIN: Duration = Duration::from_secs(30);
 /// How long a node that stops waits for its peers.
@@ -57,11 +61,24 @@ struct Episode {
     began: Duration,
     /// The nodes that have stopped using it.
     avoided_by: Vec<usize>,
+    /// Its oldest fsync in flight, and the age of the episode at which that became the oldest.
+    fsync: Option<(usize, Duration)>,
+    /// The last age of the episode at which that fsync had lasted for [`NOTICED_AFTER`].
+    noticed: Duration,
 }
 
 impl Episode {
     fn is_sick(&self, node: usize) -> bool {
         node == self.node && !matches!(self.trouble, Trouble::AllSlow(_) | Trouble::PacketLoss)
+    }
+
+    /// Notes which fsync of the sick node is the oldest in flight at this age of the episode.
+    fn note_fsync(&mut self, oldest: Option<usize>, age: Duration) {
+        match self.fsync.filter(|(number, _)| oldest == Some(*number)) {
+            Some((_, since)) if age >= since + NOTICED_AFTER => self.noticed = age,
+            Some(_) => {}
+            None => self.fsync = oldest.map(|number| (number, age)),
+        }
     }
 
     /// The codes of `doctor` that explain the trouble. A node that is simply down needs none.
@@ -196,14 +213,27 @@ impl World {
         self.begin_calls(node, CALLS, Target::Others);
         let peer = self.faults.another(&self.cluster, node);
         let began = self.cluster.now;
-        let mut episode = Episode { trouble, node, peer, began, avoided_by: Vec::new() };
+        let mut episode = Episode {
+            trouble,
+            node,
+            peer,
+            began,
+            avoided_by: Vec::new(),
+            fsync: None,
+            noticed: Duration::ZERO,
+        };
         self.inject(&episode);
         self.run_checked(&mut episode, REPORTED_WITHIN);
         self.check_status(&episode);
         self.run_checked(&mut episode, LENGTH);
         self.check_status(&episode);
         self.end_trouble(node);
-        self.run_checked(&mut episode, LENGTH + AVOIDED_FOR);
+        let limit = LENGTH + AVOIDED_FOR;
+        let checked_until = match trouble {
+            Trouble::SlowDisk(_) => limit.min(episode.noticed + AVOIDED_SINCE_NOTICED),
+            _ => limit,
+        };
+        self.run_checked(&mut episode, checked_until);
         self.await_calls();
         self.await_health();
         self.check_calls_of(&episode);
@@ -263,6 +293,8 @@ impl World {
 
     fn check_views(&mut self, episode: &mut Episode) {
         let age = self.cluster.now - episode.began;
+        let fsync_ends = &self.cluster.nodes[episode.node].fsync_ends;
+        episode.note_fsync(fsync_ends.iter().position(|end| *end > self.cluster.now), age);
         let healthy =
             Vec::from_iter((0..self.cluster.nodes.len()).filter(|it| !episode.is_sick(*it)));
         for &at in &healthy {
