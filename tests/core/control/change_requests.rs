@@ -1,5 +1,6 @@
 //! Answers to requests for ring changes while the leader dies, or nothing can be decided.
 
+use crate::seeds_below;
 use rand::RngExt;
 use ringdove::control::{Ask, Event, Outcome};
 use ringdove::ring::Epoch;
@@ -19,7 +20,7 @@ fn leading(net: &Net) -> usize {
 /// The node that received a request keeps it until the next leader can drive it.
 #[test]
 fn a_change_asked_for_right_after_the_leader_died_is_decided() {
-    for seed in 0..10 {
+    for seed in seeds_below(10) {
         let mut net = five(70 + seed);
         net.run(2.0);
         let leads = leading(&net);

@@ -6,6 +6,7 @@ use ringdove::wire::gossip::{Claim, MemberState};
 use super::gossip::{all_up, claims, missed, number, running_views, tell};
 use super::net::{Net, seconds};
 use crate::histories;
+use crate::seeds_below;
 
 #[test]
 fn a_dead_replica_is_avoided_within_seconds_and_all_agree_soon() {
@@ -40,7 +41,7 @@ fn a_dead_replica_is_avoided_within_seconds_and_all_agree_soon() {
 #[test]
 fn all_agree_soon_that_a_dead_member_is_down() {
     for count in [3, 10, 30] {
-        for seed in 0..3 {
+        for seed in seeds_below(3) {
             let mut net = Net::members(seed, count, count);
             assert!(net.run_slices(5.0, all_up));
             net.run(5.0);

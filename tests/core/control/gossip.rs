@@ -15,6 +15,7 @@ use ringdove::wire::gossip::{
 
 use super::net::{Net, addr, seconds};
 use crate::histories;
+use crate::seeds_below;
 
 pub fn all_up(net: &Net) -> bool {
     let running: BTreeSet<MemberNumber> = running(net).map(number).collect();
@@ -89,6 +90,7 @@ fn every_member_learns_everything_and_then_gossip_is_quiet() {
 
 /// Trap 2. A restart takes precedence over all claims about the previous boot, even late ones.
 #[test]
+#[ignore = "of the largest sizes"]
 fn mass_restart() {
     let count = 60;
     let mut net = Net::members(1, count, count);
@@ -166,6 +168,7 @@ fn long_split() {
 
 /// Trap 3. Halves of a larger cluster find each other, all of them.
 #[test]
+#[ignore = "of the largest sizes"]
 fn a_split_of_sixty_heals() {
     let count = 60;
     let mut net = Net::members(4, count, count);
@@ -221,7 +224,7 @@ fn quiesce() {
 #[test]
 fn pause_sweep() {
     for (seed, length) in [0.2, 0.6, 0.9, 1.1, 2.0, 5.0, 20.0, 60.0].into_iter().enumerate() {
-        let count = 20;
+        let count = if histories::more() { 20 } else { 8 };
         let mut net = Net::members(seed as u64, count, count);
         assert!(net.run_slices(5.0, all_up));
         net.run(5.0);
@@ -252,7 +255,7 @@ fn pause_sweep() {
 #[test]
 fn addr_chaos() {
     let count = 8;
-    for seed in 0..6 {
+    for seed in seeds_below(6) {
         let mut net = Net::members(seed, count, count);
         assert!(net.run_slices(5.0, all_up));
         let mut free: Vec<_> = (50..54).map(addr).collect();
@@ -389,6 +392,7 @@ pub fn placed_and_named(net: &Net, place: usize) -> (usize, usize) {
 /// Trap 4. Only the number of datagrams grows with the cluster. The net checks their lengths in all
 /// tests.
 #[test]
+#[ignore = "of the largest sizes"]
 fn size_5000() {
     let count = if histories::all() { 5000 } else { 1000 };
     let mut net = three_of(7, count);

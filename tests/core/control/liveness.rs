@@ -13,10 +13,11 @@ use super::changes::{change, settle};
 use super::gossip::{all_up, claims, missed, number, tell};
 use super::net::{Net, addr, seconds};
 use crate::histories;
+use crate::seeds_below;
 
 #[test]
 fn a_restart_finds_its_place_again() {
-    for seed in 0..20 {
+    for seed in seeds_below(20) {
         let mut net = Net::cluster(seed, 3);
         assert!(net.run_until(seconds(10.0), Net::settled));
         let before: Vec<_> = (0..3).map(|node| net.ring_of(node)).collect();
@@ -37,7 +38,7 @@ fn a_restart_finds_its_place_again() {
 
 #[test]
 fn a_member_is_down_when_it_is_silent_and_up_when_it_is_back() {
-    for seed in 0..20 {
+    for seed in seeds_below(20) {
         let mut net = Net::cluster(seed, 5);
         assert!(net.run_until(seconds(10.0), Net::settled));
         net.kill(4);
@@ -110,7 +111,7 @@ fn loss_of_a_tenth_makes_no_member_flap() {
 /// Trap 10. Each side has a leader of its own, and none of them can do anything without a majority.
 #[test]
 fn splits_heal() {
-    for seed in 0..10 {
+    for seed in seeds_below(10) {
         let mut net = Net::cluster(seed, 5);
         assert!(net.run_until(seconds(10.0), Net::settled));
         for (a, b) in [(0, 2), (0, 3), (0, 4), (1, 2), (1, 3), (1, 4)] {
@@ -132,7 +133,7 @@ fn splits_heal() {
 /// Each side has declared the other down, and tells it so when the split ends.
 #[test]
 fn a_healing_split_takes_no_member_from_the_view_of_its_own_side() {
-    for seed in 0..5 {
+    for seed in seeds_below(5) {
         let mut net = Net::cluster(seed, 5);
         assert!(net.run_until(seconds(10.0), Net::settled));
         for (a, b) in [(0, 2), (0, 3), (0, 4), (1, 2), (1, 3), (1, 4)] {
@@ -416,7 +417,7 @@ fn a_member_without_lanes_is_of_no_use_and_that_is_said() {
 
 #[test]
 fn a_killed_member_is_never_said_to_answer() {
-    for seed in 0..20 {
+    for seed in seeds_below(20) {
         let mut net = Net::cluster(seed, 4);
         assert!(net.run_until(seconds(10.0), Net::settled));
         let killed = net.nodes[3].view.as_ref().expect("founded").me;

@@ -1,5 +1,6 @@
 //! Members that answer heartbeats but cannot do their work are reported, and avoided if they can be.
 
+use crate::seeds_below;
 use ringdove::control::Event;
 use ringdove::ring::MemberNumber;
 use ringdove::wire::gossip::StallCause;
@@ -163,7 +164,7 @@ fn a_member_that_cannot_hear_does_not_make_the_others_drop_each_other() {
 
 #[test]
 fn a_member_that_is_heard_but_not_reached_stays_down() {
-    for seed in 0..10 {
+    for seed in seeds_below(10) {
         let mut net = Net::cluster(seed, 3);
         assert!(net.run_until(seconds(30.0), Net::settled));
         net.stop(2);

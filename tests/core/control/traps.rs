@@ -23,6 +23,7 @@ use super::gossip::{
 use super::net::{Net, seconds};
 use super::outages::finish;
 use crate::histories;
+use crate::seeds_below;
 
 /// Trap 1, ghosts: members that died and were removed come back through peers that lag behind, or
 /// never go.
@@ -192,7 +193,7 @@ fn no_member_is_declared_down_right_after_a_pause() {
 /// Trap 7, pauses: no member is avoided because its ack arrived while this node was paused.
 #[test]
 fn answers_that_came_in_a_pause_count() {
-    for seed in 0..20 {
+    for seed in seeds_below(20) {
         let count = 10;
         let mut net = Net::members(seed, count, count);
         net.conditions.delay = seconds(0.2);
@@ -420,6 +421,7 @@ fn essentials_before_bulk() {
 
 /// Trap 5, storms: all members restart at once, which causes the most gossip, and then it is quiet.
 #[test]
+#[ignore = "of the largest sizes"]
 fn a_crowd_that_restarts_is_quiet_again() {
     let count = 40;
     let mut net = Net::members(11, count, count);

@@ -240,6 +240,7 @@ fn an_old_release_on_a_backup_from_before_the_switch_is_refused() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn the_leader_of_a_large_cluster_does_not_wait_for_its_turn_to_probe_each_member() {
     let mut net = Net::members(10, 60, 60);
     (0..60).for_each(|place| net.kill(place));

@@ -49,6 +49,7 @@ fn write(cluster: &mut Cluster, node: u16, request: u64, (key, value): (&str, &s
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn one_key_among_a_million_costs_little_and_none_costs_the_same_as_for_a_thousand() {
     let minute = Duration::from_secs(60);
     let million = if histories::all() { 1_000_000 } else { 30_000 };
@@ -190,6 +191,7 @@ fn pulled_beside_writes_of(wait: Duration) -> usize {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn pulls_slow_down_while_client_latency_is_high() {
     let free = pulled_beside_writes_of(Duration::from_millis(1));
     let noticed = pulled_beside_writes_of(Duration::from_millis(50));

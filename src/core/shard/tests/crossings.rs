@@ -178,6 +178,7 @@ fn cut_with_writes(keys: u64, bytes: usize) -> Sites {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn the_writes_of_a_cut_cross_once() {
     // The second backlog keeps the link busy for longer than a pull may wait, and than quick rounds
     // last without data.

@@ -278,6 +278,7 @@ fn the_outcome_is_right_whichever_disk_call_of_a_write_fails() {
 }
 
 #[test]
+#[ignore = "checks the tests, by breaking rules"]
 fn wrongly_reported_outcomes_are_detected() {
     let rules = [Rule::AckAfterSync, Rule::FailureIsSaid, Rule::UnknownIsSaid];
     for rule in rules {

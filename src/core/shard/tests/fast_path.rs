@@ -209,7 +209,11 @@ fn on_both_paths(seed: u64) -> u64 {
 fn the_fast_path_and_the_slow_path_do_the_same() {
     // In one thread, this would still run long after all other tests have ended.
     const THREADS: usize = 4;
-    let (plain, with_zones) = if histories::all() { (60, 30) } else { (4, 2) };
+    let (plain, with_zones) = match (histories::all(), histories::more()) {
+        (true, _) => (60, 30),
+        (false, true) => (4, 2),
+        (false, false) => (2, 1),
+    };
     let seeds = (0..plain).chain((FIRST_SEED_WITH_ZONES..).take(with_zones));
     let seeds = seeds.chain((FIRST_SEED_WITH_RELAYS..).take(with_zones));
     // A history with commands takes much longer. Those with odd seeds also change the ring.

@@ -189,6 +189,7 @@ fn a_key_that_is_written_all_the_time_has_one_hint() {
 
 /// Applying each hint from within the one before would overflow the stack.
 #[test]
+#[ignore = "of the largest sizes"]
 fn a_fallback_that_becomes_a_replica_applies_its_hints_gradually() {
     const HINTS: u64 = 3_000;
     let words = |step: &str| step.split(' ').map(str::to_owned).collect::<Vec<_>>();

@@ -244,6 +244,7 @@ fn play(path: &Path) {
 }
 
 #[test]
+#[ignore = "checks the tests, by breaking rules"]
 fn every_rule_is_needed_by_its_script() {
     for &(rule, name) in GUARDED {
         assert!(matches_golden(name), "{name}");

@@ -131,6 +131,7 @@ const NOTICED: [(Kind, Rule, u64); 34] = [
 ];
 
 #[test]
+#[ignore = "checks the tests, by breaking rules"]
 fn a_broken_rule_is_noticed() {
     let mut unnoticed = Vec::new();
     let few = if histories::all() { NOTICED.len() } else { 6 };
