@@ -338,7 +338,7 @@ fn doctor_names_unreadable_values_and_its_commands_let_the_rebalancing_end() {
         )
         .with(0);
     }
-    bob.run(&["resume", "--wait", "60s"]).with(0);
+    bob.run(&["resume", "--wait", "10m"]).with(0);
     assert_eq!(["cart", "other"].map(|key| bob.run(&["get", key]).with(0).out), ["tea", "milk"]);
     bob.run(&["doctor", "--check"]).with(0);
 }

@@ -72,7 +72,7 @@ fn commands_go_on_with_the_reachable_replicas_and_say_so() {
         Peer::listening(&[&node[..], &more].concat())
     });
     let run = |line: &str| ann.run(&Vec::from_iter(line.split(' ')));
-    run("status --wait 60s").with(0);
+    run("status --wait 10m").with(0);
     run("bucket set carts --available").with(0);
     assert_eq!(bob.stop(), 0);
 

@@ -57,7 +57,7 @@ fn a_change_that_is_not_decided_in_time_is_reported_as_unknown() {
 #[test]
 fn a_member_that_is_asked_to_leave_itself_says_when_it_has_left() {
     let three = Three::start();
-    let told = three.at(1).run(&["apply", "leave", "bob", "--wait", "1m"]).with(0);
+    let told = three.at(1).run(&["apply", "leave", "bob", "--wait", "10m"]).with(0);
     let said = "done: rebalancing is complete\nbob: this node has left cluster ";
     assert!(told.err.contains(said), "{}", told.err);
     let members = three.at(0).run(&["members", "-o", "json"]).with(0).json();

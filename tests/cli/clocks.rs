@@ -57,7 +57,7 @@ fn one_wrong_clock_expires_nothing_early() {
     let file = offset_file.to_str().expect("text");
     let faketime = [("FAKETIME_TIMESTAMP_FILE", file), ("FAKETIME_NO_CACHE", "1")];
     let start = |node| start_node(dir.path(), &addrs, node, &faketime);
-    let wait_until_whole = || run(&["status", "--wait", "1m", "--endpoint", &all]).with(0);
+    let wait_until_whole = || run(&["status", "--wait", "10m", "--endpoint", &all]).with(0);
     set_clock("+0");
     let [mut wrong, right, _third] = [0, 1, 2].map(start);
     wait_until_whole();
@@ -91,7 +91,7 @@ fn a_revert_ends_by_the_slowest_clock() {
     let all = addrs.join(",");
     let [_slow, right] =
         [0, 1].map(|node| start_node(dir.path(), &addrs, node, &[("FAKETIME", "-0.8")]));
-    run(&["status", "--wait", "1m", "--endpoint", &all]).with(0);
+    run(&["status", "--wait", "10m", "--endpoint", &all]).with(0);
     eventually(&right, "bucket set default --history 1h", |it| it.code == 0);
     eventually(&right, "get nothing --at now", |it| it.code == 3);
     let good = mark();

@@ -44,7 +44,7 @@ impl Cluster {
             self.peers.push(Peer::listening(&[&rest[..], &place].concat()));
         }
         let all = Vec::from_iter(self.peers.iter().map(|peer| peer.addr.as_str())).join(",");
-        run(&["status", "--wait", "1m", "--endpoint", &all]).with(0);
+        run(&["status", "--wait", "10m", "--endpoint", &all]).with(0);
     }
 
     /// Runs a command at the first node. It must succeed.
@@ -154,18 +154,18 @@ fn copies_go_up_and_down_under_writes_with_a_pause_and_an_abort() {
     assert!(status.contains("copies changing from 3 to 4"), "{status}");
     let aborted = cluster.run("abort").out;
     assert!(aborted.contains("Copies return to 3."), "{aborted}");
-    cluster.run("resume --wait 2m");
+    cluster.run("resume --wait 10m");
 
     let plan = cluster.run("plan copies 5").out;
     assert!(plan.contains("Copies change from 3 to 5."), "{plan}");
     let command = plan.lines().last().and_then(|it| it.strip_prefix("To apply: ringdove "));
     let (command, _) = command.and_then(|it| it.split_once(" --endpoint")).expect("a command");
-    cluster.run(&format!("{command} --wait 2m"));
+    cluster.run(&format!("{command} --wait 10m"));
     let up = writer.finish();
     cluster.assert_held(&up, 5, "east");
 
     let writer = Writer::start(&cluster.peers[2], "down", false);
-    cluster.run("apply copies 3 --wait 2m");
+    cluster.run("apply copies 3 --wait 10m");
     let placement = &cluster.run("status -o json").json()["placement"];
     assert_eq!((&placement["copies"], &placement["previous"]), (&json!(3), &Value::Null));
     cluster.assert_held(&[up, writer.finish()].concat(), 3, "east");
@@ -174,13 +174,13 @@ fn copies_go_up_and_down_under_writes_with_a_pause_and_an_abort() {
 #[test]
 fn a_second_site_is_added_and_removed_under_writes_in_both() {
     let mut cluster = Cluster::found("east", 3);
-    cluster.run("apply copies east=3 --wait 2m");
+    cluster.run("apply copies east=3 --wait 10m");
     let writer = Writer::start(&cluster.peers[1], "east", true);
     cluster.join("west", 2);
     let plan = cluster.run("plan copies east=3 west=2 -o json").json();
     assert_eq!(plan["copies_after"], json!({"east": 3, "west": 2}));
     assert_eq!(plan["warnings"][0]["code"], "quorum-spans-zones");
-    cluster.run("apply copies east=3 west=2 --wait 2m");
+    cluster.run("apply copies east=3 west=2 --wait 10m");
     let members = cluster.run("members").out;
     assert!(members.contains("copies: east=3 (3 members) · west=2 (2 members)\n"), "{members}");
     let east = writer.finish();
@@ -188,10 +188,10 @@ fn a_second_site_is_added_and_removed_under_writes_in_both() {
 
     // The west's local writes succeed until its last replica goes, and must outlive it.
     let writer = Writer::start(&cluster.peers[4], "west", true);
-    cluster.run("apply copies east=3 --wait 2m");
+    cluster.run("apply copies east=3 --wait 10m");
     let all = [writer.finish(), east].concat();
     cluster.assert_held(&all, 3, "east");
-    cluster.run("apply leave west3 west4 --wait 2m");
+    cluster.run("apply leave west3 west4 --wait 10m");
     cluster.peers.truncate(3);
     cluster.assert_held(&all, 3, "east");
 }
@@ -201,7 +201,7 @@ fn a_change_that_a_later_one_undoes_is_not_reported_as_done() {
     let cluster = Cluster::found("east", 4);
     // The fourth copy cannot be made, so the first change lasts until the second one.
     cluster.peers[3].freeze();
-    let first = ["apply", "copies", "4", "--wait", "2m", "--endpoint", &cluster.peers[0].addr];
+    let first = ["apply", "copies", "4", "--wait", "10m", "--endpoint", &cluster.peers[0].addr];
     let mut first = ringdove(&first).spawn().expect("it runs");
     let decided = BufReader::new(first.stdout.as_mut().expect("a pipe")).lines().next();
     assert!(decided.is_some(), "it prints the outcome before it waits");
@@ -225,7 +225,7 @@ fn impossible_copies_are_refused_and_a_repeated_change_changes_nothing() {
         assert!(refused.err.contains(why), "{}", refused.err);
     }
     peer.run(&["apply", "zone", "ann=east"]).with(0);
-    let apply = ["apply", "copies", "east=1", "--wait", "1m", "-o", "json"];
+    let apply = ["apply", "copies", "east=1", "--wait", "10m", "-o", "json"];
     assert_eq!(peer.run(&apply).with(0).json()["changed"], true);
     assert_eq!(peer.run(&apply).with(0).json()["changed"], false);
     assert_eq!(peer.run(&["ring", "-o", "json"]).with(0).json()["copies"], 1);

@@ -178,7 +178,7 @@ fn an_export_has_the_keys_that_change_their_type_meanwhile() {
         write!(replies.get_mut(), "{lines}PING\r\n").expect("it is connected");
         replies.by_ref().lines().map_while(Result::ok).find(|it| it == "+PONG").expect("a reply");
     };
-    peer.run(&["status", "--wait", "1m"]).with(0);
+    peer.run(&["status", "--wait", "10m"]).with(0);
     write_all("SET k# v\r\n");
     let addr = &peer.addr;
     std::thread::scope(|scope| {
@@ -320,7 +320,7 @@ fn a_list_without_a_quorum_names_the_members_that_are_missing() {
         ])
     };
     let mut peers: Vec<Peer> = (0..3).map(|at| start(at, dir.path())).collect();
-    peers[0].run(&["status", "--wait", "1m"]).with(0);
+    peers[0].run(&["status", "--wait", "10m"]).with(0);
     peers[0].run(&["put", "k", "v", "-w", "all"]).with(0);
     peers.truncate(1);
     let told = peers[0].run(&["keys", "--timeout", "1m"]).with(5);

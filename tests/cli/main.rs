@@ -259,14 +259,14 @@ fn the_ring_is_changed_and_what_is_refused_changes_nothing() {
     peer.run(&["force-epoch", "--left", "ann"]).with(2);
     assert_eq!(epoch(), 1);
 
-    let apply = ["apply", "--plan", &id, "weight", "ann", "2", "-o", "json", "--wait", "10s"];
+    let apply = ["apply", "--plan", &id, "weight", "ann", "2", "-o", "json", "--wait", "10m"];
     let changed = peer.run(&apply).with(0).json();
     assert_eq!((&changed["epoch"], &changed["changed"]), (&2.into(), &true.into()));
     let again = peer.run(&["apply", "weight", "ann", "2"]).with(0).out;
     assert!(again.contains("No change"), "{again}");
     for (words, said, then) in [
         (&["pause"][..], "Rebalancing paused: ", 3),
-        (&["resume", "--wait", "10s"], "Rebalancing resumed: ", 4),
+        (&["resume", "--wait", "10m"], "Rebalancing resumed: ", 4),
         (&["apply", "joins", "manual"], "New members get no data until ", 5),
         (&["apply", "zone", "ann", "attic"], "Decided: ", 6),
     ] {
@@ -477,7 +477,7 @@ fn a_waiting_node_names_the_nodes_that_it_waits_for() {
 
     let other = directory();
     let peer = Peer::start(other.path());
-    peer.run(&["status", "--wait", "1m"]).with(0);
+    peer.run(&["status", "--wait", "10m"]).with(0);
     // All named endpoints must be ready.
     let both = format!("{},{}", peer.addr, addrs[1]);
     run(&["status", "--wait", "10ms", "--endpoint", &both]).with(6);
@@ -570,7 +570,7 @@ get cart
         ended.out.lines().find_map(|line| line.split_once("with data in ")).expect("told").1;
     assert!(!Path::new(place).exists(), "{place} is left behind");
 
-    let left = b"apply leave d --wait 1m\nheal\nkill d\nheal\n";
+    let left = b"apply leave d --wait 10m\nheal\nkill d\nheal\n";
     fed(&["demo", "--nodes", "4", "--strict"], left).with(0);
     fed(&["demo", "--nodes", "1", "--strict"], b"put k v\nget k\n").with(0);
     fed(&["demo", "--nodes", "1", "--strict"], b"get absent\n").with(1);

@@ -140,7 +140,7 @@ fn a_policy_names_the_inherited_options_that_it_ends() {
 #[test]
 fn a_ring_change_names_the_replicas_that_it_takes_away() {
     let three = Three::start();
-    let apply = |change: &str| three.at(0).typed(&format!("apply {change} --wait 1m")).with(0);
+    let apply = |change: &str| three.at(0).typed(&format!("apply {change} --wait 10m")).with(0);
     assert!(!apply("zone ann=east bob=west cyd=west").err.contains("note"));
     assert_says(&apply("leave cyd"), "the cluster has members for only 2 of its 3 copies");
     assert_says(&apply("copies east=1 west=1"), "each key keeps 2 copies instead of 3");

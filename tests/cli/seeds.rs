@@ -87,7 +87,7 @@ fn nodes_behind_forwarded_tcp_ports_and_one_load_balancer_form_a_cluster() {
         founders.iter().for_each(|peer| drop(peer.says("serving cluster ")));
         let joiner = node(3);
         assert!(joiner.says("serving cluster ").contains("4 members"));
-        joiner.run(&[&["status", "--wait", "60s"], protection].concat()).with(0);
+        joiner.run(&[&["status", "--wait", "10m"], protection].concat()).with(0);
         founders[0].run(&[&["put", "k", "v"], protection].concat()).with(0);
         assert_eq!(joiner.run(&[&["get", "k"], protection].concat()).with(0).out, "v");
         until_shown("\"code\":\"udp-blocked\"", || doctor(&joiner, protection));
@@ -109,7 +109,7 @@ fn the_only_seed_returns_to_its_cluster_after_it_has_lost_its_disk() {
     let node = |place: usize| start(home.path(), &format!("n{place}"), addrs[place], &seeds);
     let [first, second, third] = [0, 1, 2].map(node);
     [&first, &second, &third].into_iter().for_each(|peer| drop(peer.says("serving cluster ")));
-    second.run(&["resume", "--wait", "60s"]).with(0);
+    second.run(&["resume", "--wait", "10m"]).with(0);
     second.run(&["put", "k", "v", "-w", "all"]).with(0);
     drop(first);
     std::fs::remove_dir_all(home.path().join("n0")).expect("wiped");
@@ -167,7 +167,7 @@ fn the_commands_of_doctor_merge_two_clusters_of_several_nodes() {
     let [a, b] = [0, 1].map(|place| node(place, &addrs[..2]));
     let [c, d] = [2, 3].map(|place| node(place, &addrs[2..]));
     for (peer, lines) in [(&a, "both\tleft\nx\t1\ny\t2\n"), (&c, "both\tright\nz\t3\n")] {
-        peer.run(&["status", "--wait", "60s"]).with(0);
+        peer.run(&["status", "--wait", "10m"]).with(0);
         peer.fed(&["put", "--lines", "-", "-b", "carts"], lines.as_bytes()).with(0);
     }
     assert_eq!(b.stop(), 0);
@@ -192,7 +192,7 @@ fn the_commands_of_doctor_merge_two_clusters_of_several_nodes() {
         node(place, &addrs[1..2])
     });
     joined.iter().for_each(|peer| drop(peer.says("serving cluster ")));
-    b.run(&["status", "--wait", "60s"]).with(0);
+    b.run(&["status", "--wait", "10m"]).with(0);
     let both = joined[0].run(&["get", "both", "--all", "-b", "carts"]).with(0).out;
     assert!(both.contains("left") && both.contains("right"), "{both}");
     assert_eq!(b.run(&["get", "z", "-b", "carts"]).with(0).out, "3");

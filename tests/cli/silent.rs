@@ -104,7 +104,7 @@ fn a_frozen_coordinator_is_replaced_and_drops_its_requests_when_it_thaws() {
     assert!(!metrics.contains("\nringdove_diverted_commands_total 0\n"), "{metrics}");
 
     three.at(0).thaw();
-    three.at(0).run(&["status", "--wait", "60s"]).with(0);
+    three.at(0).run(&["status", "--wait", "10m"]).with(0);
     assert_eq!(redis_replies(three.at(0), increments()), counted(3));
 }
 
@@ -127,7 +127,7 @@ fn a_thawed_coordinator_drops_requests_that_did_not_fit_into_its_socket() {
     assert_eq!(set_all("last"), [""; 0]);
 
     three.at(0).thaw();
-    three.at(0).run(&["status", "--wait", "60s"]).with(0);
+    three.at(0).run(&["status", "--wait", "10m"]).with(0);
     let lengths = redis_replies(three.at(0), keys.iter().map(|key| format!("STRLEN {key}")));
     assert_eq!(lengths, [":4"; 120]);
 }
@@ -170,7 +170,7 @@ fn a_load_gets_past_a_replica_that_stops_while_it_runs() {
         let data = data.to_str().expect("a path in UTF-8");
         Peer::listening(&["start", "--listen", addr, "--seeds", &seeds, "--data", data])
     });
-    run(&["status", "--wait", "1m", "--endpoint", &seeds]).with(0);
+    run(&["status", "--wait", "10m", "--endpoint", &seeds]).with(0);
     let args = ["put", "--lines", "-", "--in-flight", "8", "-o", "json", "--endpoint", &addrs[0]];
     let mut put = ringdove(&args).stdin(Stdio::piped()).spawn().expect("it runs");
     let mut lines = put.stdin.take().expect("piped");

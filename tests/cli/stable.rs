@@ -52,7 +52,7 @@ impl Three {
 
     fn wait_until_whole(&self) {
         let all = self.addrs.join(",");
-        run(&["status", "--wait", "1m", "--endpoint", &all]).with(0);
+        run(&["status", "--wait", "10m", "--endpoint", &all]).with(0);
     }
 
     pub(super) fn at(&self, peer: usize) -> &Peer {

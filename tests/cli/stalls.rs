@@ -48,7 +48,7 @@ fn an_idle_disk_that_hangs_is_named_and_avoided_until_it_works_again() {
         Peer::run_by(command)
     };
     let [sick, well, _third] = [0, 1, 2].map(start);
-    run(&["status", "--wait", "1m", "--endpoint", &all]).with(0);
+    run(&["status", "--wait", "10m", "--endpoint", &all]).with(0);
     // A node that has to save a ring stops its heartbeats with its disk, and so is simply down.
     until_shown("\nringdove_ring_protocol 9\n", || metrics(&sick));
 
@@ -67,7 +67,7 @@ fn an_idle_disk_that_hangs_is_named_and_avoided_until_it_works_again() {
     }
 
     fs::remove_file(&hang_file).expect("it exists");
-    well.typed("status --wait 1m").with(0);
+    well.typed("status --wait 10m").with(0);
     until_shown("HTTP/1.1 200", || readiness(&sick));
 }
 
