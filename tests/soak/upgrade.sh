@@ -6,6 +6,7 @@
 # What the old release stored or handed out (values, siblings, TTLs, deletes, a context, a token, a
 # backup, an export) must hold in every mix of releases, for the commands of both. A node can go
 # back until the protocol is switched, and not afterwards; to the first release it never can.
+# Between two releases with the same protocol there is no switch, so a node can always go back.
 set -euo pipefail
 OLD=$(realpath "$1")
 NEW=$(realpath "$2")
@@ -46,6 +47,8 @@ is_first=$("$OLD" secret --help >/dev/null 2>&1 && echo false || echo true)
 ! $is_first || all_see_each_other() { "$NEW" --endpoint "$SEEDS" status --wait 1m >/dev/null; }
 # Before the switch, a setting is refused unless the old release has it.
 setting_exit=$("$OLD" bucket set --help 2>&1 | grep -- --coordinator >/dev/null && echo 0 || echo 7)
+protocol_of() { "$1" --version | sed -n 's/^protocol \([0-9]*\).*/\1/p'; }
+switches=$([ "$(protocol_of "$OLD")" != "$(protocol_of "$NEW")" ] && echo true || echo false)
 counted=0
 # count PEER: adds to one counter with the command line and with Redis commands, which take other paths.
 count() {
@@ -130,12 +133,12 @@ PIDS[3]=$!
 for peer in 0 1 2; do
     say "${NAMES[peer]} is upgraded"
     RINGDOVE_HOLD_PROTOCOL=$((peer == 0)) restart $peer "$NEW"
-    [ $peer = 2 ] || eventually "the old member is named" says 0 "cyd runs\? an older release"
+    [ $peer = 2 ] || ! $switches || eventually "the old member is named" says 0 "cyd runs\? an older release"
     check $peer
 done
 
 say "ann holds the switch, and bob tries the old release again"
-eventually "the holding member is named" says 2 "ann runs with --hold-protocol"
+! $switches || eventually "the holding member is named" says 2 "ann runs with --hold-protocol"
 if $is_first; then
     # A later release upgrades format 1 as soon as it opens the directory.
     stop_peer 1
@@ -172,17 +175,23 @@ if ! $is_first; then
 fi
 reads_back 1 words.tsv
 
-say "the old release is refused"
-"$OLD" start --name dee --listen 127.0.0.1:0 --seeds "$SEEDS" --data dee --pages . >dee.log 2>&1 &
-PIDS[3]=$!
-eventually "the old node says why it cannot join" grep -q "has switched to protocol" dee.log
-eventually "the members say why" says 0 "dee .* too old"
-stop_peer 2
-refuses start --listen 127.0.0.1:0 --data cyd --pages .
-if ! $is_first; then
-    "$NEW" backup switched --data cyd
-    refuses restore switched --data restored
-    refuses --endpoint "$SEEDS" import cyd
+if $switches; then
+    say "the old release is refused"
+    "$OLD" start --name dee --listen 127.0.0.1:0 --seeds "$SEEDS" --data dee --pages . >dee.log 2>&1 &
+    PIDS[3]=$!
+    eventually "the old node says why it cannot join" grep -q "has switched to protocol" dee.log
+    eventually "the members say why" says 0 "dee .* too old"
+    stop_peer 2
+    refuses start --listen 127.0.0.1:0 --data cyd --pages .
+    if ! $is_first; then
+        "$NEW" backup switched --data cyd
+        refuses restore switched --data restored
+        refuses --endpoint "$SEEDS" import cyd
+    fi
+else
+    say "the old release still opens a directory"
+    stop_peer 2
+    RINGDOVE=$OLD
 fi
 start_peer 2
 all_see_each_other
