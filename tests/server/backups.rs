@@ -37,10 +37,8 @@ impl Cluster {
     }
 
     fn read(&self, node: usize, name: &str) -> Vec<String> {
-        let got = eventually("a read of all replicas", || {
-            get(&self.client(node), name, Level::All).map_err(|error| error.to_string())
-        });
-        values(&got)
+        self.wait_until_caught_up(node);
+        values(&get(&self.client(node), name, Level::All).unwrap())
     }
 
     /// The configuration of a node on this directory, at a new address and with the cluster's

@@ -9,8 +9,13 @@ use ringdove::rt::{self, block_on};
 use crate::watches::{write, write_despite_faults};
 use crate::{Cluster, TIMEOUT, eventually, key, put};
 
-/// The next event. Errors that a retry may mend are skipped.
 fn next(feed: &mut Feed) -> FeedEvent {
+    let item = block_on(rt::timeout(2 * TIMEOUT, feed.next())).expect("a page comes");
+    item.expect("the stream goes on").unwrap()
+}
+
+/// Like [`next`] while nodes die, which the stream reports before it goes on.
+fn next_despite_faults(feed: &mut Feed) -> FeedEvent {
     eventually("an event arrives", || {
         let item = block_on(rt::timeout(2 * TIMEOUT, feed.next())).expect("a page comes");
         match item.expect("the stream goes on") {
@@ -29,9 +34,13 @@ fn now(client: &Client) -> FeedCursor {
 
 /// Follows a feed until it has reported all these keys. It may report no other, and no reset.
 fn expect(feed: &mut Feed, names: &[String]) -> FeedCursor {
+    expect_from(|| next(feed), names)
+}
+
+fn expect_from(mut next: impl FnMut() -> FeedEvent, names: &[String]) -> FeedCursor {
     let mut missing = BTreeSet::from_iter(names.iter().cloned());
     eventually("all keys are reported", || {
-        let event = next(feed);
+        let event = next();
         let FeedEvent::Changed { keys, cursor, .. } = event else { panic!("{event:?}") };
         for name in keys.into_iter().map(|changed| String::from_utf8(changed.key).unwrap()) {
             assert!(names.contains(&name), "{name} was not asked for");
@@ -71,7 +80,7 @@ fn consumers_miss_nothing_while_a_node_dies_and_another_joins() {
     thread::scope(|scope| {
         for mut feed in feeds {
             let wanted = &wanted;
-            scope.spawn(move || expect(&mut feed, wanted));
+            scope.spawn(move || expect_from(|| next_despite_faults(&mut feed), wanted));
         }
         for (number, name) in wanted.iter().enumerate() {
             match number {

@@ -202,6 +202,15 @@ impl Cluster {
         }
     }
 
+    /// Waits until a node knows of no replica that is down, moving or catching up.
+    fn wait_until_caught_up(&self, node: usize) {
+        self.wait_for(node, |status| {
+            let is_whole = status.members_up == status.members && status.missing.is_empty();
+            let catches_up = status.sentences.iter().any(|it| it.contains("catching up"));
+            status.waiting.is_empty() && is_whole && status.moves.is_empty() && !catches_up
+        });
+    }
+
     /// Waits until a node sees `up` members as up.
     fn wait_for_up(&self, node: usize, up: u32) {
         self.wait_for(node, |status| status.members_up == up);

@@ -35,10 +35,9 @@ impl Cluster {
 
     fn has_all(&self, names: &[&str]) {
         for node in 0..self.nodes.len() {
+            self.wait_until_caught_up(node);
             for name in names {
-                let got = eventually("a read of all replicas", || {
-                    get(&self.client(node), name, Level::All).map_err(|error| error.to_string())
-                });
+                let got = get(&self.client(node), name, Level::All).unwrap();
                 assert_eq!(values(&got), [*name]);
             }
         }

@@ -57,8 +57,13 @@ pub fn write_despite_faults(client: &Client, name: &str, number: usize) {
     });
 }
 
-/// The next state. Errors that a retry may mend are skipped.
 fn next(watch: &mut KeyWatch) -> Versioned {
+    let item = block_on(rt::timeout(TIMEOUT, watch.next())).expect("a change is reported");
+    item.expect("the stream goes on").unwrap()
+}
+
+/// Like [`next`] while nodes die or are cut off, which the stream reports before it goes on.
+fn next_despite_faults(watch: &mut KeyWatch) -> Versioned {
     eventually("a state arrives", || {
         let item = block_on(rt::timeout(TIMEOUT, watch.next())).expect("a change is reported");
         match item.expect("the stream goes on") {
@@ -78,7 +83,7 @@ fn number(state: &Versioned) -> Option<usize> {
 fn follow_to(watch: &mut KeyWatch, last: usize) {
     let mut seen = None;
     while seen != Some(last) {
-        let now = number(&next(watch));
+        let now = number(&next_despite_faults(watch));
         assert!(now >= seen, "{now:?} came after {seen:?}");
         seen = now;
     }
@@ -139,7 +144,7 @@ fn a_watcher_whose_node_is_cut_off_goes_on_elsewhere_or_is_told() {
     let mut bound = bound.watch(&key("k")).timeout(Duration::from_secs(2)).stream();
     assert!(next(&mut free).is_missing() && next(&mut bound).is_missing());
     thread::scope(|scope| {
-        let moved = scope.spawn(|| number(&next(&mut free)));
+        let moved = scope.spawn(|| number(&next_despite_faults(&mut free)));
         let told = scope.spawn(|| block_on(bound.next()).unwrap().unwrap_err());
         cluster.await_watchers(0, 2);
         cluster.cut_off_first();
@@ -148,7 +153,7 @@ fn a_watcher_whose_node_is_cut_off_goes_on_elsewhere_or_is_told() {
         assert!(told.join().unwrap().retryable());
     });
     cluster.links.heal();
-    assert_eq!(number(&next(&mut bound)), Some(1));
+    assert_eq!(number(&next_despite_faults(&mut bound)), Some(1));
 }
 
 #[test]
