@@ -6,8 +6,8 @@
 //! | `more` | `.ci/run` | one in 20 |
 //! | `all` | `.ci/soak` | all, and the tests check that these covered all intended cases |
 //!
-//! Scripts, regression seeds and tests with real processes always run. Integration tests and the
-//! simulator include this file by its path.
+//! Scripts and tests with real processes always run, and from `more` on so does every regression
+//! seed. Integration tests and the simulator include this file by its path.
 
 #![allow(dead_code, reason = "no test that includes this file needs all of it")]
 
@@ -38,6 +38,11 @@ pub(crate) fn some_of(seeds: Range<u64>) -> Range<u64> {
     let count = seeds.end - seeds.start;
     let fewest = if more() { 2 } else { 1 };
     seeds.start..seeds.start + count.div_ceil(one_in()).max(fewest).min(count)
+}
+
+/// The seeds of a scenario. A plain `cargo test` plays only the first.
+pub(crate) fn seeds_below(end: u64) -> Range<u64> {
+    0..if more() { end } else { 1 }
 }
 
 /// The stride through a long series of fault positions: 1 to try them all, or more to try a sample.

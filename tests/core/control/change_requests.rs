@@ -1,6 +1,6 @@
 //! Answers to requests for ring changes while the leader dies, or nothing can be decided.
 
-use crate::seeds_below;
+use crate::histories::seeds_below;
 use rand::RngExt;
 use ringdove::control::{Ask, Event, Outcome};
 use ringdove::ring::Epoch;

@@ -6,7 +6,7 @@ use ringdove::wire::gossip::{Claim, MemberState};
 use super::gossip::{all_up, claims, missed, number, running_views, tell};
 use super::net::{Net, seconds};
 use crate::histories;
-use crate::seeds_below;
+use crate::histories::seeds_below;
 
 #[test]
 fn a_dead_replica_is_avoided_within_seconds_and_all_agree_soon() {

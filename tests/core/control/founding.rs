@@ -173,7 +173,7 @@ fn one_name_for_several_nodes_founds_nothing() {
 #[test]
 fn no_node_takes_a_new_id_while_its_vote_may_still_count() {
     let mut counted_late = 0;
-    for seed in 0..60 {
+    for seed in histories::seeds_below(60) {
         let mut net = Net::empty(seed);
         net.add_all(3, &[0, 1, 2]);
         // The third node hears the first one late, so it is the last to know all votes.
@@ -194,7 +194,10 @@ fn no_node_takes_a_new_id_while_its_vote_may_still_count() {
         assert!(net.run_until(seconds(90.0), Net::decided), "seed {seed}");
         assert_eq!(net.ring_of(0), net.ring_of(2), "seed {seed}: the first gave way too early");
     }
-    assert!(counted_late > 5, "{counted_late} of 60 were founded by a vote that came late");
+    assert!(
+        counted_late > 5 || !histories::more(),
+        "{counted_late} of 60 were founded by a vote that came late"
+    );
 }
 
 /// A node that knows all votes is slow to save the ring. The others hear of the ring before they

@@ -15,7 +15,7 @@ use ringdove::wire::gossip::{
 
 use super::net::{Net, addr, seconds};
 use crate::histories;
-use crate::seeds_below;
+use crate::histories::seeds_below;
 
 pub fn all_up(net: &Net) -> bool {
     let running: BTreeSet<MemberNumber> = running(net).map(number).collect();

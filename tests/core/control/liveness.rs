@@ -13,7 +13,7 @@ use super::changes::{change, settle};
 use super::gossip::{all_up, claims, missed, number, tell};
 use super::net::{Net, addr, seconds};
 use crate::histories;
-use crate::seeds_below;
+use crate::histories::seeds_below;
 
 #[test]
 fn a_restart_finds_its_place_again() {

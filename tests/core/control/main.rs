@@ -70,8 +70,3 @@ mod stalls;
 mod traps;
 mod upgrades;
 mod voting;
-
-/// The seeds of a scenario. A plain `cargo test` plays only the first.
-fn seeds_below(end: u64) -> std::ops::Range<u64> {
-    0..if histories::more() { end } else { 1 }
-}

@@ -1,6 +1,6 @@
 //! Members that answer heartbeats but cannot do their work are reported, and avoided if they can be.
 
-use crate::seeds_below;
+use crate::histories::seeds_below;
 use ringdove::control::Event;
 use ringdove::ring::MemberNumber;
 use ringdove::wire::gossip::StallCause;

@@ -23,7 +23,7 @@ use super::gossip::{
 use super::net::{Net, seconds};
 use super::outages::finish;
 use crate::histories;
-use crate::seeds_below;
+use crate::histories::seeds_below;
 
 /// Trap 1, ghosts: members that died and were removed come back through peers that lag behind, or
 /// never go.

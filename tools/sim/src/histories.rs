@@ -273,7 +273,8 @@ fn new_seeds_of_every_profile_keep_every_promise() {
 /// found.
 #[test]
 fn regression_seeds_pass() {
-    for line in include_str!("../seeds.txt").lines().skip(2) {
+    let step = if count::more() { 1 } else { count::step() };
+    for line in include_str!("../seeds.txt").lines().skip(2).step_by(step) {
         let line = line.split('#').next().unwrap_or_default();
         let mut words = line.split_whitespace();
         let Some(seed) = words.next() else { continue };

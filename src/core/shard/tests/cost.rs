@@ -191,7 +191,6 @@ fn pulled_beside_writes_of(wait: Duration) -> usize {
 }
 
 #[test]
-#[ignore = "of the largest sizes"]
 fn pulls_slow_down_while_client_latency_is_high() {
     let free = pulled_beside_writes_of(Duration::from_millis(1));
     let noticed = pulled_beside_writes_of(Duration::from_millis(50));
