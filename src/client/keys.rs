@@ -46,8 +46,13 @@ impl<E: From<RequestError>> Client<E> {
     }
 
     fn list(&self, bucket: Option<String>) -> KeysRequest {
-        let query =
-            KeyQuery { bucket, prefix: Vec::new(), after: String::new(), limit: DEFAULT_PAGE_SIZE };
+        let query = KeyQuery {
+            bucket,
+            prefix: Vec::new(),
+            after: String::new(),
+            limit: DEFAULT_PAGE_SIZE,
+            for_deletion: false,
+        };
         KeysRequest {
             client: self.with_error_type(),
             query,

@@ -495,11 +495,21 @@ pub enum Rule {
     ConfirmAfterDeadline,
     /// A forwarded command skips its confirmation only if its sender has the same clock.
     SenderHasNoMore,
+    /// A write that finds nothing to do is answered only when its level has what it found.
+    ConfirmNoOp,
+    /// A replica confirms such a write only with what is durable there.
+    ConfirmDurably,
+    /// A removal that finds nothing is acknowledged only if enough replicas have found nothing.
+    NoBlindRemoval,
+    /// A node whose connections are coming back waits for the replicas, and uses no fallbacks instead.
+    AwaitReplicas,
+    /// A node that may have been rolled back with its memory takes a new actor ID.
+    NewActorAfterRollback,
 }
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 222] = [
+    pub const ALL: [Rule; 227] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -722,6 +732,11 @@ impl Rule {
         Rule::ConfirmAfterArrival,
         Rule::ConfirmAfterDeadline,
         Rule::SenderHasNoMore,
+        Rule::ConfirmNoOp,
+        Rule::ConfirmDurably,
+        Rule::NoBlindRemoval,
+        Rule::AwaitReplicas,
+        Rule::NewActorAfterRollback,
     ];
 }
 

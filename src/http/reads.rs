@@ -210,6 +210,7 @@ pub(crate) fn keys(bucket: String, mut query: Query) -> Result<KeyQuery, Problem
         prefix: query.key("prefix").unwrap_or_default(),
         after: query.take("after").unwrap_or_default(),
         limit: query.number("limit", DEFAULT_KEYS_LIMIT)?.max(1),
+        for_deletion: false,
     };
     query.end()?;
     Ok(question)

@@ -57,6 +57,8 @@ pub(in crate::cli) struct KeyPages {
     range: KeyRange,
     /// Whether the nodes list in byte order, and not in token order.
     is_sorted: bool,
+    /// See [`KeyQuery::for_deletion`].
+    for_deletion: bool,
     /// The cursor of the next page; `None` at the end.
     next: Option<String>,
     /// Whether a page has been listed.
@@ -96,6 +98,7 @@ impl KeyPages {
             is_sorted,
             next: Some(from),
             has_begun: false,
+            for_deletion: false,
             sorted_from: String::new(),
             missing: BTreeSet::new(),
         })
@@ -104,6 +107,11 @@ impl KeyPages {
     /// The same list in token order. It must not have begun.
     pub(in crate::cli) fn unsorted(self) -> Self {
         KeyPages { is_sorted: false, ..self }
+    }
+
+    /// The same list with the keys whose last delete has not reached a quorum.
+    pub(in crate::cli) fn for_deletion(self) -> Self {
+        KeyPages { for_deletion: true, ..self }
     }
 
     /// Begins the list again, in token order.
@@ -126,7 +134,8 @@ impl KeyPages {
     ) -> Result<Option<Vec<TypedKey>>, CliError> {
         let Some(after) = self.next.clone() else { return Ok(None) };
         let KeyRange { bucket, prefix, .. } = self.range.clone();
-        let mut page = self.ask(KeyQuery { bucket, prefix, after, limit }).await?;
+        let query = KeyQuery { bucket, prefix, after, limit, for_deletion: self.for_deletion };
+        let mut page = self.ask(query).await?;
         self.next = (!page.next.is_empty()).then_some(page.next);
         self.missing.extend(page.missing);
         // In token order, nodes know nothing of the bounds.

@@ -59,8 +59,14 @@ pub(super) async fn buckets(
 ) -> Result<BucketCounts, Problem> {
     let began = Instant::now();
     let asked = |after| {
-        KeyQuery { bucket: None, prefix: Vec::new(), after, limit: COUNTED_KEYS_PER_PAGE }
-            .into_request(None)
+        KeyQuery {
+            bucket: None,
+            prefix: Vec::new(),
+            after,
+            limit: COUNTED_KEYS_PER_PAGE,
+            for_deletion: false,
+        }
+        .into_request(None)
     };
     let mut counts = BucketCounts::default();
     let mut keys = page(context, asked(after)).await?;

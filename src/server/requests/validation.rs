@@ -63,7 +63,7 @@ pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destinati
         Request::Question(question) => question,
         Request::Cluster(ClusterRequest::Keys(query)) => {
             let parts = Parts::keys(query.limit, PageForm::Typed);
-            return Ok(Destination::Shards(Request::Question(query.into()), parts));
+            return Ok(Destination::Shards(query.into_request(None), parts));
         }
         Request::Cluster(ClusterRequest::SortedKeys { ref query, .. }) => {
             let parts = Parts::keys(query.limit, PageForm::Sorted);

@@ -54,7 +54,7 @@ pub(crate) async fn delete_prefix(
         prefix: prefix.as_encoded_bytes().to_vec(),
         bounds,
     };
-    let mut pages = KeyPages::new(&client, range.clone(), String::new())?;
+    let mut pages = KeyPages::new(&client, range.clone(), String::new())?.for_deletion();
     let (keys, found) = collect(&client, &mut pages, output).await?;
     if found > 0 && !args.yes {
         let parts = [

@@ -49,7 +49,8 @@ pub fn dbsize(settings: &mut Settings, _: &Arguments) -> StepResult {
         return count_from(settings, String::new(), 0);
     }
     let first_key_from = |after: String| {
-        let query = KeyQuery { bucket: None, prefix: Vec::new(), after, limit: 1 };
+        let query =
+            KeyQuery { bucket: None, prefix: Vec::new(), after, limit: 1, for_deletion: false };
         query.into_request(Some(KeyBounds::default()))
     };
     let behind_default = KeyBounds::cursor_at(&[DEFAULT_BUCKET.as_bytes(), &[1]].concat());
@@ -100,7 +101,7 @@ pub fn flushdb(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 }
 
 fn flush_from(settings: &Settings, after: String, has_deleted: bool) -> StepResult {
-    let query = query(settings, b"*", after, KEYS_PAGE);
+    let query = KeyQuery { for_deletion: true, ..query(settings, b"*", after, KEYS_PAGE) };
     let has_types = settings.reads_at_coordinator();
     Ok(Step::Ask(
         if has_types { query.into_request(None) } else { Request::Question(query.into()) },

@@ -169,15 +169,18 @@ fn change(
     // read first and renew only the values that exist now, which cannot change the TTL of a later
     // write.
     read_first(settings, arguments, plan, move |got, settings| {
-        if !conditions.hold_for(deadlines(&got)?, new) {
-            return Ok(Step::Done(Reply::Number(0)));
-        }
+        let changes = conditions.hold_for(deadlines(&got)?, new);
         if settings.switched_ring.is_none() {
+            if !changes {
+                return Ok(Step::Done(Reply::Number(0)));
+            }
             return rewrite(settings, key, got, expiry, Reply::Number(1));
         }
         // If the values are gone by now, this command counts as ordered before the write that
-        // removed them.
-        let reply = |put: PutReply| Reply::Number((put.dot.is_some() || put.siblings == 0).into());
+        // removed them. A renewal that will change nothing has the replicas confirm what was read.
+        let reply = move |put: PutReply| {
+            Reply::Number((put.dot.is_some() || changes && put.siblings == 0).into())
+        };
         ask_for(Renew { only: got.context, ..renew }, settings, key, reply)
     })
 }

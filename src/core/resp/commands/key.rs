@@ -76,25 +76,32 @@ fn read_then_delete(settings: &Settings, keys: Vec<Key>) -> StepResult {
     Ok(Step::Inspect(
         keys.iter().map(|key| settings.get_at(key.clone(), settings.reading())).collect(),
         Box::new(move |answers, settings| {
-            let (mut found, mut deletes) = (Vec::new(), Vec::new());
-            for (key, answer) in keys.into_iter().zip(answers) {
+            let mut deletes = Vec::new();
+            let mut were_found = Vec::new();
+            for (key, answer) in keys.iter().zip(answers) {
                 if is_typed(&answer) {
                     deletes.push(plan::request(settings, key.clone(), vec![Command::Delete]));
-                } else if let Some(got) = Some(read(answer)?).filter(|got| !got.values.is_empty()) {
-                    deletes.push(Request::Put(delete(settings, key.clone(), &got)));
+                    were_found.push(true);
                 } else {
-                    continue;
+                    // A missing key is deleted too, because its last delete may be on one replica only.
+                    let got = read(answer)?;
+                    deletes.push(Request::Put(delete(settings, key.clone(), &got)));
+                    were_found.push(!got.values.is_empty());
                 }
-                found.push(key);
             }
             Ok(Step::AskAll(
                 deletes,
                 Box::new(move |answers, settings| {
-                    let mut answered = answers.iter();
-                    found.retain(
-                        |_| matches!(answered.next(), Some(Response::PutReply(it)) if it.siblings > 0),
-                    );
-                    let count = answers.into_iter().map(deleted).sum::<Result<_, _>>()?;
+                    let mut found = Vec::new();
+                    let mut count = 0;
+                    for ((key, was_found), answer) in keys.into_iter().zip(were_found).zip(answers)
+                    {
+                        if was_found && matches!(&answer, Response::PutReply(it) if it.siblings > 0)
+                        {
+                            found.push(key);
+                        }
+                        count += deleted(answer)? * i64::from(was_found);
+                    }
                     delete_uncovered(settings, found, Reply::Number(count))
                 }),
             ))

@@ -160,7 +160,13 @@ fn more(settings: &Settings, pattern: Bytes, after: String, mut found: Vec<Reply
 }
 
 pub(super) fn query(settings: &Settings, pattern: &[u8], after: String, limit: u32) -> KeyQuery {
-    KeyQuery { bucket: Some(settings.bucket.clone()), prefix: glob::prefix(pattern), after, limit }
+    KeyQuery {
+        bucket: Some(settings.bucket.clone()),
+        prefix: glob::prefix(pattern),
+        after,
+        limit,
+        for_deletion: false,
+    }
 }
 
 pub(super) fn page(settings: &Settings, pattern: &[u8], after: String, limit: u32) -> Request {

@@ -272,9 +272,7 @@ fn read_then_delete(settings: &mut Settings, arguments: &Arguments) -> StepResul
     let key = settings.key(&arguments[1])?;
     read_first(settings, arguments, plan_getdel, move |got, settings| {
         let reply = value(&got)?;
-        if reply == Reply::Null {
-            return Ok(Step::Done(reply));
-        }
+        // A missing key is deleted too, because its last delete may be on one replica only.
         let put = Request::Put(delete(settings, key, &got));
         Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
     })
@@ -302,18 +300,21 @@ fn read_then_renew(settings: &mut Settings, arguments: &Arguments) -> StepResult
     let key = settings.key(&arguments[1])?;
     read_first(settings, arguments, plan_getex, move |got, settings| {
         let reply = value(&got)?;
-        if got.values.is_empty() {
+        if got.values.is_empty() && expiry.is_err() {
             return Ok(Step::Done(reply));
         }
         let expiry = expiry?;
-        if expiry == Expiry::Never && deadlines(&got)?.all(|at| at.is_none()) {
-            return Ok(Step::Done(reply));
-        }
+        let persists = expiry == Expiry::Never;
         if settings.switched_ring.is_none() {
+            if got.values.is_empty() || persists && deadlines(&got)?.all(|at| at.is_none()) {
+                return Ok(Step::Done(reply));
+            }
             return rewrite(settings, key, got, expiry, reply);
         }
-        // A value that was written after the read keeps its own TTL.
-        let renew = Renew { only: got.context, ..renewal(expiry, settings) };
+        // A value that was written after the read keeps its own TTL. A renewal that will change nothing
+        // is sent too, so that the replicas confirm what was read.
+        let mut renew = Renew { only: got.context, ..renewal(expiry, settings) };
+        renew.conditions.with_ttl = persists;
         ask_for(renew, settings, key, |_| reply)
     })
 }

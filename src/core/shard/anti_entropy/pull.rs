@@ -37,7 +37,7 @@ impl AntiEntropy {
         self.end_exchanges(core, |other| other == slot);
         gets.abort_reads(core, slot);
         core.store.stage_slot_reset(slot);
-        core.staged();
+        core.staged_in(slot);
         core.entry_counts.forget(slot);
         core.orders.forget(slot);
         core.slot_emptied(slot);

@@ -7,7 +7,9 @@
 use crate::causality::{Dot, DotSet};
 use crate::key::{Key, is_serial};
 use crate::ring::{Scope, Token, View};
+use crate::rules::{Rule, holds};
 use crate::shard::Shard;
+use crate::shard::commands::no_op::found_part_done;
 use crate::shard::commands::write_rules::{
     BatchBasis, Room, log_bytes, members_named, members_stored,
 };
@@ -116,6 +118,16 @@ impl<'a> Replica<'a> {
     fn confirmed(&self) -> Option<&'a Verdict> {
         let slot = self.command.token.slot();
         self.verdict.filter(|it| it.confirms(slot, self.shard.core.store.clock(slot)))
+    }
+
+    /// Whether a quorum has the command's slot on its disks as it is here. Only then may a write that
+    /// finds nothing to do be answered at once (`commands::no_op`).
+    #[inline]
+    fn replicas_agree(&self, verdict: &Verdict) -> bool {
+        let slot = self.command.token.slot();
+        !self.shard.core.has_changed_after(slot, verdict.durable)
+            && verdict.other_clocks(slot).next().is_none()
+            || !holds(Rule::ConfirmNoOp)
     }
 
     /// Looks up a key without subkeys. `None` if it has siblings, or if one of the replicas that were
@@ -243,6 +255,8 @@ impl<'a> Replica<'a> {
     ) -> Option<bool> {
         let token = self.command.token;
         let began_ms = self.verdict?.began_ms;
+        let is_in_doubt = terms.is_some() && !self.replicas_agree(self.verdict?);
+        let first_result = results.len();
         let Shard { core, commands: groups, puts, .. } = &mut *self.shard;
         let clock = terms.as_ref().map(|_| core.store.clock(token.slot()).clone());
         let stable = terms.as_ref().and_then(|it| groups.stable_clock(token.slot(), it.epoch()));
@@ -258,20 +272,26 @@ impl<'a> Replica<'a> {
             core.gate.forget(token);
         }
         core.metrics.gets += u64::from(has_ended);
-        if draft.deltas.is_empty() {
+        let has_written = !draft.deltas.is_empty();
+        let must_confirm = is_in_doubt
+            && has_ended
+            && (!has_written || found_part_done(commands, &results[first_result..]));
+        if !has_written && !must_confirm {
             return has_ended.then_some(false);
         }
 
         let (terms, clock) = terms.zip(clock).expect("commands that only read write nothing");
         core.hold_notifications(self.reply_to, draft.take_notifications().collect());
-        let basis = BatchBasis { token, key, clock, is_read_and_write: commands.is_read_and_write };
+        let terms = if must_confirm { terms.strict() } else { terms };
+        let is_read_and_write = commands.is_read_and_write && !must_confirm;
+        let basis = BatchBasis { token, key, clock, is_read_and_write };
         let batch = basis.into_batch(core, draft);
         puts.send_batch_fast(core, self.reply_to, terms, &batch);
         self.written = if has_ended { Written::All } else { Written::Part };
         if wants_stable {
             self.shard.coordinator().stabilise(token, key);
         }
-        has_ended.then_some(true)
+        has_ended.then_some(has_written)
     }
 }
 
@@ -325,8 +345,10 @@ impl ConfirmedReplica for Replica<'_> {
             }
             Action::Delete if !is_typed => {
                 let has_deleted = self.delete_plain(bytes, verdict, is_strict)?;
-                results.push(CommandResult::Count(has_deleted.into()));
-                return Some(has_deleted);
+                if has_deleted || self.replicas_agree(verdict) {
+                    results.push(CommandResult::Count(has_deleted.into()));
+                    return Some(has_deleted);
+                }
             }
             _ => {}
         }

@@ -160,7 +160,11 @@ impl Coordinator<'_> {
                 put_reply(Outcome::Ok, (below_level(reply.owners, reply.needed), reply.needed))
             }
             None if is_serial => put_reply(Outcome::Ok, group.survey.answered),
-            None => put_reply(Outcome::Ok, (0, is_short.into())),
+            None if is_short => {
+                let (answered, needed) = group.survey.answered;
+                put_reply(Outcome::Ok, (below_level(answered, needed), needed.max(1)))
+            }
+            None => put_reply(Outcome::Ok, (0, 0)),
         };
         let response = match request.form {
             ReplyForm::Results | ReplyForm::Sweep(_) => {
@@ -200,6 +204,9 @@ impl Coordinator<'_> {
                     siblings: about.is_some().into(),
                     ..acknowledged()
                 })
+            }
+            ReplyForm::Unrenewed { values, .. } => {
+                Response::PutReply(PutReply { dot: None, siblings: values, ..acknowledged() })
             }
             ReplyForm::Read(plain) => {
                 let (answered, needed) = group.survey.answered;

@@ -9,7 +9,8 @@
 //! 2. If one of them is ahead, the coordinator waits for the writes in flight, or pulls the slot
 //!    (`catch_up`).
 //! 3. The commands run on the local copy, which gives their results (`shard::execution`).
-//! 4. All that they have written is replicated as one batch (`write_rules`, `replica`).
+//! 4. All that they have written is replicated as one batch (`write_rules`, `replica`). A write that has
+//!    found nothing to do may need a batch too (`no_op`).
 //!
 //! The requests for a key that arrive during a survey form a *group*, which shares the next survey
 //! and one batch. So a hot key costs two round trips and one fsync for many requests.
@@ -25,6 +26,7 @@ mod catch_up;
 mod group;
 mod history_pass;
 mod key_queue;
+pub(super) mod no_op;
 mod paxos;
 mod plain_in_serial;
 mod replica;

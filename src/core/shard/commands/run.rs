@@ -54,6 +54,8 @@ struct Round {
     wants_stable: bool,
     /// Whether the next request waits for a majority to confirm an expiry.
     needs_majority: bool,
+    /// Whether enough replicas had all of the local copy before the round.
+    have_agreed: bool,
 }
 
 impl Coordinator<'_> {
@@ -89,7 +91,7 @@ impl Coordinator<'_> {
             DotSet::EMPTY
         };
         group.finished.reserve_exact(group.jobs.len());
-        let mut round = Round::default();
+        let mut round = Round { have_agreed: self.replicas_agree(&group), ..Round::default() };
         while round.steps <= self.core.config.members_per_batch()
             && let Some(mut job) = group.jobs.pop_front()
         {
@@ -115,11 +117,12 @@ impl Coordinator<'_> {
         }
     }
 
-    /// Replicates what a round has written, or answers at once if that is nothing. `clock` is that
-    /// of the slot before the round.
+    /// Replicates what a round has written or relies on, or answers at once if that is nothing.
+    /// `clock` is that of the slot before the round.
     fn end_round(&mut self, id: u64, mut group: Box<Group>, round: Round, clock: DotSet) {
         self.update_ownership(id, &group);
-        if round.draft.deltas.is_empty() {
+        let confirmation = self.plan_confirmation(&mut group, round.have_agreed);
+        if round.draft.deltas.is_empty() && confirmation.is_none() {
             self.answer_finished(&mut group, None);
             group.asks_majority |= round.needs_majority;
             return if round.needs_majority {
@@ -128,8 +131,9 @@ impl Coordinator<'_> {
                 self.pause_or_end(id, group)
             };
         }
-        let plan = round.plan.and_then(Result::ok).expect("nothing is written without a plan");
-        let is_read_and_write = group.terms.is_read_and_write;
+        let is_read_and_write = group.terms.is_read_and_write && confirmation.is_none();
+        let plan = confirmation.or(round.plan.and_then(Result::ok));
+        let plan = plan.expect("nothing is written without a plan");
         let basis = BatchBasis { token: group.token, key: &group.key, clock, is_read_and_write };
         let batch = basis.into_batch(self.core, round.draft);
         group.stage = Stage::Writing;
@@ -220,7 +224,12 @@ impl Coordinator<'_> {
         job: &Job,
         draft: &mut Draft,
     ) -> Result<Expired, Ending> {
-        if job.has_deleted_expired || group.key.is_serial() && holds(Rule::ExpiryInTurn) {
+        // The plain read of such a renewal has dealt with them.
+        let is_judged = matches!(job.request.form, ReplyForm::Unrenewed { .. });
+        if is_judged
+            || job.has_deleted_expired
+            || group.key.is_serial() && holds(Rule::ExpiryInTurn)
+        {
             return Ok(Expired::Nothing);
         }
         let key = (group.token, &group.key);

@@ -79,6 +79,7 @@ impl Coordinator<'_> {
                 ahead: Vec::new(),
                 answered: (copies, copies),
                 is_majority: true,
+                ..Survey::default()
             });
             if survey.is_some() {
                 self.note_stable(slot, clock);

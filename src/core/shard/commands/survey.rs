@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::Coordinator;
 use super::group::{Group, Job, OpenSurvey, Stage};
+use super::no_op::may_find_nothing;
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::shard::get::Purpose;
@@ -116,6 +117,7 @@ impl Coordinator<'_> {
         if level == Level::All && group.jobs.iter().any(is_sweep) {
             group.stabilises = Some(self.core.store.clock(token.slot()).clone());
         }
+        let synced = group.jobs.iter().any(|job| may_find_nothing(&job.request.commands));
         let floor = group.stabilises.clone().unwrap_or_default();
         let open = OpenSurvey { key: group.key.clone(), terms: group.terms, next: None };
         self.state.surveys.insert((token, id), open);
@@ -129,7 +131,7 @@ impl Coordinator<'_> {
             token,
             read,
             floor,
-            Purpose::Survey(id),
+            Purpose::Survey { group: id, synced },
         );
     }
 

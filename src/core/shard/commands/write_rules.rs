@@ -66,6 +66,9 @@ impl BatchBasis<'_> {
     /// the coordinator had, unless the draft is [plain](Draft::is_plain).
     #[inline]
     pub(in crate::shard) fn into_batch(self, core: &Core, draft: Draft) -> WriteBatch {
+        if draft.deltas.is_empty() {
+            return WriteBatch::barrier(self.key.clone(), self.clock);
+        }
         let is_plain = self.is_read_and_write && draft.is_plain(core, self.token, self.key);
         let needs = if holds(Rule::BatchInOrder) && !is_plain { self.clock } else { DotSet::EMPTY };
         WriteBatch::new(self.key.clone(), needs, draft.deltas)

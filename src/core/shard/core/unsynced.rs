@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::ring::{MemberNumber, Token};
+use crate::ring::{MemberNumber, SLOTS, Token};
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::in_flight::reply_to::{Head, ReplyTo};
 use crate::storage::Batch;
@@ -24,6 +24,8 @@ pub(in crate::shard) struct Unsynced {
     pub(in crate::shard) appended: Batch,
     /// The batch of the latest staged data.
     pub(in crate::shard) last_staged: Batch,
+    /// For each slot, the number of the batch with its latest change, or 0.
+    pub(in crate::shard) changed_in: Box<[u64]>,
     /// The answers that wait, by the number in their `AfterFsync::Answer`.
     pub(in crate::shard) answers: BTreeMap<u64, DeferredAnswer>,
     pub(in crate::shard) next: u64,
@@ -33,7 +35,8 @@ impl Unsynced {
     /// Starts with nothing waiting, for a log that ends with the batch `last`. That log is durable,
     /// unless the disk is full.
     pub(in crate::shard) fn after(last: Batch) -> Self {
-        Unsynced { last_staged: last, ..Unsynced::default() }
+        let changed_in = vec![0; SLOTS.into()].into();
+        Unsynced { last_staged: last, changed_in, ..Unsynced::default() }
     }
 
     /// How many continuations wait.

@@ -19,8 +19,9 @@ use crate::shard::quorum::zones;
 use crate::shard::replies::{Head, ReplyTo};
 use crate::shard::watch::WatchTerms;
 use crate::wire::{
-    self, Action, Basis, ClusterRequest, Commands, Decline, FailureReason, Header, KeyQuery, Keyed,
-    Kind, PeerMessage, Put, Question, Request, Requirement, SideEffect, Watch, Write,
+    self, Action, Basis, ClusterRequest, Commands, Decline, FailureReason, Header, KeyBounds,
+    KeyQuery, Keyed, Kind, PeerMessage, Put, Question, Request, Requirement, SideEffect, Watch,
+    Write,
 };
 
 impl Shard {
@@ -367,14 +368,19 @@ impl Shard {
                 };
                 self.feeds.on_query(core, origin, &query);
             }
+            Request::Cluster(ClusterRequest::Keys(query)) => self.list_keys(reply_to, query, None),
             Request::Cluster(ClusterRequest::SortedKeys { query, bounds }) => {
-                let ReplyTo::Client(origin) = reply_to else {
-                    return core.refuse(reply_to, head.token, FailureReason::NotForShards);
-                };
-                self.lists.on_question(core, &self.hints, origin, query, Some(bounds));
+                self.list_keys(reply_to, query, Some(bounds));
             }
             Request::Cluster(_) => core.refuse(reply_to, head.token, FailureReason::NotForShards),
         }
+    }
+
+    fn list_keys(&mut self, reply_to: ReplyTo, query: KeyQuery, bounds: Option<KeyBounds>) {
+        let ReplyTo::Client(origin) = reply_to else {
+            return self.core.refuse(reply_to, Token(0), FailureReason::NotForShards);
+        };
+        self.lists.on_question(&mut self.core, &self.hints, origin, query, bounds);
     }
 
     /// Starts to collect the answers of several members to a client's question.
@@ -386,7 +392,7 @@ impl Shard {
         };
         match question {
             Question::Keys { bucket, prefix, after, limit } => {
-                let query = KeyQuery { bucket, prefix, after, limit };
+                let query = KeyQuery { bucket, prefix, after, limit, for_deletion: false };
                 self.lists.on_question(core, &self.hints, origin, query, None);
             }
             Question::Explain { .. }

@@ -251,7 +251,7 @@ impl Shard {
         let core = &mut self.core;
         let is_coordinated = match &message {
             MessageRef::Put(put) => self.puts.write_fast(core, reply_to, token, options, put),
-            MessageRef::Get(get) => self.gets.read_fast(core, reply_to, token, options, get),
+            MessageRef::Get(get) => self.gets.read_fast(core, reply_to, token, options, get, false),
             MessageRef::Store(_)
             | MessageRef::Stored
             | MessageRef::Fetch(_)

@@ -8,8 +8,6 @@
 //! Invariant: no value is written, so a renewal cannot revive or hide one. Not here: what a renewal
 //! means (`causality::renewal`), and the request (`wire::requests::renew`).
 
-use bytes::Bytes;
-
 use crate::causality::{Dot, DotSet, Renewal, Seen};
 use crate::ring::Token;
 use crate::rules::{Rule, holds};
@@ -17,11 +15,9 @@ use crate::shard::Shard;
 use crate::shard::core::Core;
 use crate::shard::get::Purpose;
 use crate::shard::in_flight::continuations::{PendingRenewal, RenewRequest};
-use crate::shard::in_flight::typed::timeout_ms;
+use crate::shard::in_flight::typed::{ReplyForm, TypedRequest, timeout_ms};
 use crate::shard::replies::ReplyTo;
-use crate::wire::{
-    Action, Basis, Get, Operation, Outcome, Put, PutReply, Read, Renew, Request, Response, Write,
-};
+use crate::wire::{Action, Basis, Get, Operation, Put, Read, Renew, Request, Write};
 
 impl Shard {
     /// Starts a renewal with its read. This node is a replica of the key. `write` has the key, the
@@ -50,15 +46,9 @@ impl Shard {
 
     /// Writes the renewals once the read has ended, if the conditions hold.
     pub(in crate::shard) fn write_renewal(&mut self, renewing: PendingRenewal) {
-        let PendingRenewal {
-            reply_to,
-            requested,
-            mut seen,
-            deadlines,
-            began_ms,
-            deadline,
-            shortfall,
-        } = renewing;
+        let PendingRenewal { reply_to, requested, mut seen, deadlines, survey, deadline } =
+            renewing;
+        let began_ms = survey.began_ms;
         let RenewRequest { write: Write { put, options, .. }, renew, only } = requested;
         let (core, token) = (&mut self.core, Token::of(&put.key));
         let slot = token.slot();
@@ -97,8 +87,16 @@ impl Shard {
         // A TTL starts after the read, so that a slow read cannot turn a short TTL into a delete.
         let new = renew.deadline_at(core.now.wall_ms);
         if !renew.conditions.hold_for(ends.into_iter(), new) {
-            return core.reply(reply_to, token, unchanged(values.len(), shortfall));
+            // The commands have the rule for answering a write that has found nothing to do.
+            let values = u16::try_from(values.len()).unwrap_or(u16::MAX);
+            let terms = (renew.read, options);
+            let to = (reply_to, ReplyForm::Unrenewed { renew: Box::new(renew), values });
+            let mut request = TypedRequest::reading(to, put.key, Vec::new(), terms, deadline);
+            request.terms.write = Some((put.level, put.strict));
+            return self.coordinator().begin_typed(request, Some(survey));
         }
+        let (answered, needed) = survey.answered;
+        let is_short = options.available && answered < needed;
         let timeout_ms = timeout_ms(core.now.elapsed, deadline);
         // The put has no operation ID: a retry reads again, and is not matched with an earlier
         // attempt.
@@ -108,11 +106,11 @@ impl Shard {
             let basis =
                 Basis::Context(core.seal_context(&put.key, only.as_ref().unwrap_or(&seen.context)));
             let delete = Write::from(Put { basis, ..put }).with_options(options);
-            return self.puts.expire(core, &mut self.hints, reply_to, delete, shortfall.is_some());
+            return self.puts.expire(core, &mut self.hints, reply_to, delete, is_short);
         }
         let renewals = renewals_of(core, &seen, &values, new);
         let write = Write::from(put).with_options(options);
-        self.puts.renew(core, &mut self.hints, reply_to, write, renewals, shortfall.is_some());
+        self.puts.renew(core, &mut self.hints, reply_to, write, renewals, is_short);
     }
 }
 
@@ -130,19 +128,4 @@ fn renewals_of(
         .iter()
         .map(|value| seen.renewals.next(*value, deadline, known, core.now.wall_ms))
         .collect()
-}
-
-/// The answer when nothing was written: the key has no value, or a condition does not hold. It is
-/// short if the read was.
-fn unchanged(values: usize, shortfall: Option<(u8, u8)>) -> Response {
-    let (owners, needed) = shortfall.unwrap_or_default();
-    Response::PutReply(PutReply {
-        outcome: Outcome::Ok,
-        dot: None,
-        context: Bytes::new(),
-        owners,
-        fallbacks: 0,
-        needed,
-        siblings: u16::try_from(values).unwrap_or(u16::MAX),
-    })
 }

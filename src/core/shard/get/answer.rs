@@ -95,7 +95,7 @@ pub(super) fn reply_get(
     let (answered, needed) = get.reported_answers();
     match std::mem::replace(&mut get.purpose, Purpose::Show) {
         Purpose::Show | Purpose::ShowPlain => {}
-        Purpose::Survey(_) => {
+        Purpose::Survey { .. } => {
             scheduling_fault("a survey was answered like a plain read");
             return core.refuse(reply_to, get.token, FailureReason::Overloaded);
         }
@@ -103,16 +103,13 @@ pub(super) fn reply_get(
         Purpose::Renew(requested) => {
             let deadlines =
                 joined.dots().map(|dot| (dot, get.original_deadline(core, dot))).collect();
-            let (seen, began_ms, deadline) = (joined.clone(), get.began_ms, get.deadline);
             let renewing = PendingRenewal {
                 reply_to,
                 requested: *requested,
-                seen,
+                seen: joined.clone(),
                 deadlines,
-                began_ms,
-                deadline,
-                shortfall: (get.options.available && answered < needed)
-                    .then_some((answered, needed)),
+                survey: get.take_survey(core),
+                deadline: get.deadline,
             };
             // The renewal continues from the ready queue, because `get` must not call `put`.
             return core.ready.push_back(Ready::Renew(Box::new(renewing)));

@@ -5,6 +5,9 @@
 //! replicas or on this one. So if the local clock covers theirs, the local copy has every such write,
 //! and reading it is as good as a read at quorum.
 //!
+//! A replica also lists the clocks that are not durable yet. So a slot that no answer lists is on a quorum
+//! of disks, which a write that finds nothing to do relies on.
+//!
 //! A replica that forwards an update sends its own fingerprint along. If that equals the coordinator's, and
 //! the two are a quorum, nobody else is asked about the slot.
 //!
@@ -124,7 +127,7 @@ impl Confirmations {
             resets: core.metrics.slots_started_over,
             began: core.now.elapsed,
             questions: Vec::new(),
-            verdict: Verdict::begun_at(core.now.wall_ms),
+            verdict: Verdict::begun_at(core.now.wall_ms, core.durable_batch()),
         };
         let asks_each_time = match reason {
             Reason::Commands { .. } => holds(Rule::ConfirmAfterArrival),
@@ -252,7 +255,8 @@ fn conclude(core: &mut Core, id: u64, confirmation: Confirmation) {
 /// The fingerprint that this node sends along with a command for a slot, if it counts as a replica.
 #[inline]
 pub(in crate::shard) fn fingerprint_to_send(core: &Core, slot: Slot) -> Option<u64> {
-    let counts = core.replicas.others(slot).is_some() && !core.is_recovering();
+    let counts =
+        core.replicas.others(slot).is_some() && !core.is_recovering() && core.is_durable(slot);
     counts.then(|| core.store.clock_fingerprint(slot))
 }
 
@@ -286,8 +290,9 @@ pub(in crate::shard) fn on_confirm(
     if !counts {
         return core.send(from, head, PeerMessage::Declined(Decline::OtherRing));
     }
-    let differing =
-        slots.iter().filter(|(slot, theirs)| core.store.clock_fingerprint(*slot) != *theirs);
+    let differing = slots.iter().filter(|(slot, theirs)| {
+        core.store.clock_fingerprint(*slot) != *theirs || !synced && !core.is_durable(*slot)
+    });
     let clocks = differing.map(|(slot, _)| (*slot, core.store.clock(*slot).clone()));
     let clocks = Vec::from_iter(clocks.take(core.config.clocks_max + 1));
     if clocks.len() > core.config.clocks_max {

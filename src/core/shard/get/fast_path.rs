@@ -26,7 +26,7 @@ use crate::shard::core::replica_table::OtherReplicas;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::loads::Values;
 use crate::shard::in_flight::send_buffer::To;
-use crate::shard::in_flight::typed::Survey;
+use crate::shard::in_flight::typed::{Agreement, Survey};
 use crate::shard::quorum::zones::replicas_in_scope;
 use crate::shard::replies::ReplyTo;
 use crate::storage::{ValuePointer, VictimSegments};
@@ -65,6 +65,9 @@ struct LocalRead {
     value: Option<(Dot, ValuePointer)>,
     /// The value's renewal, if it has one.
     renewal: Option<Box<(Dot, Renewal)>>,
+    /// Whether the other replica answers only when the slot is durable.
+    synced: bool,
+    agreement: Agreement,
 }
 
 impl FastGet {
@@ -95,6 +98,7 @@ impl Gets {
         token: Token,
         options: Options,
         get: &GetRef<'_>,
+        synced: bool,
     ) -> bool {
         let slot = token.slot();
         let others = core.replicas.others(slot).filter(|others| others.count_for(get.level));
@@ -134,6 +138,8 @@ impl Gets {
             answered,
             value,
             renewal,
+            synced,
+            agreement: Agreement { replicas: 1, durable: core.durable_batch() },
         };
         if needed == 2 {
             self.fetch_fast(core, read, get, others, bytes);
@@ -171,7 +177,7 @@ impl Gets {
         let flags = read.options.to_peer_flags();
         let header = Header { flags, slot, epoch, request: id, token, ..Header::new(Kind::Fetch) };
         let frame = core.send_buffer.write(header, |out| {
-            FetchRef { key, have, renewal }.put(out);
+            FetchRef { key, have, renewal, synced: read.synced }.put(out);
             Some(())
         });
         let first = others.up()[0];
@@ -218,6 +224,9 @@ impl Gets {
         if needs_more {
             return false;
         }
+        if get.read.synced && has_all_of(core.store.clock(get.read.token.slot()), fetched) {
+            get.read.agreement.replicas += 1;
+        }
         let (key, clock) = get.key_and_clock();
         // Both replicas show the same value, so joining their answers only unites the clocks.
         let context = |out: &mut Vec<u8>| clock.put_union(&fetched.clock, out).is_some();
@@ -242,8 +251,19 @@ impl Gets {
     /// Turns a read on the fast path into a [`GetRequest`]. Does nothing if there is no such read.
     pub(in crate::shard) fn move_to_slow_path(&mut self, core: &Core, id: u64) {
         let Some((get, wake)) = self.fast.remove(id) else { return };
-        let (me, LocalRead { reply_to, token, options, began, began_ms, answered, value, renewal }) =
-            (core.me(), get.read);
+        let me = core.me();
+        let LocalRead {
+            reply_to,
+            token,
+            options,
+            began,
+            began_ms,
+            answered,
+            value,
+            renewal,
+            synced,
+            agreement,
+        } = get.read;
         let (key, clock) = get.bytes.split_at(get.key_len as usize);
         let key = Key::from_bytes(key.to_vec().into()).expect("it was checked when it came");
         let mut clock = DotSet::decode(&mut Reader::new(clock)).expect("it was written as a set");
@@ -260,7 +280,7 @@ impl Gets {
         let request = GetRequest {
             reply_to: Some(reply_to),
             purpose: match reply_to {
-                ReplyTo::Group(group) => Purpose::Survey(group),
+                ReplyTo::Group(group) => Purpose::Survey { group, synced },
                 _ => Purpose::Show,
             },
             token,
@@ -290,9 +310,18 @@ impl Gets {
             expiry: ExpiryState::default(),
             met_subkeys: false,
             ahead: Vec::new(),
+            agreeing: BTreeSet::new(),
+            durable: agreement.durable,
         };
         self.waiting.insert(id, wake, bytes, request);
     }
+}
+
+/// Whether the other replica has every dot of the local clock.
+#[inline(never)]
+fn has_all_of(local: &DotSet, fetched: &FetchedRef<'_>) -> bool {
+    let theirs = DotSet::decode(&mut Reader::new(fetched.clock.as_bytes()));
+    theirs.is_ok_and(|theirs| theirs == *local)
 }
 
 /// Lets a group of typed requests go on, whose survey has found no replica ahead.
@@ -304,6 +333,7 @@ fn end_survey(core: &mut Core, group: u64, read: &LocalRead) {
         ahead: Vec::new(),
         answered: (read.answered, read.answered),
         is_majority: usize::from(read.answered) >= Level::Quorum.needed(others.copies()),
+        agreement: read.agreement,
     };
     core.ready.push_back(Ready::Surveyed(group, survey));
 }

@@ -70,7 +70,8 @@ pub(in crate::shard) fn fetch_fast(
     // coordinator's epoch.
     let fits = core.replicas.others(slot).is_some_and(|others| others.replica_set_epoch == epoch)
         && core.loads.len() < core.config.loads_max
-        && !core.is_recovering();
+        && !core.is_recovering()
+        && (!fetch.synced || core.is_durable(slot));
     let found = core.store.find_plain(slot, token, fetch.key);
     let same = found.is_some_and(|found| {
         let is_known = |dot: Dot| Some(dot) == fetch.renewal;
@@ -110,8 +111,8 @@ pub(in crate::shard) fn send_fetched(
         core.report_corrupt(head.slot, &key);
         PeerMessage::Declined(Decline::Damaged)
     };
-    // A read at level all with a floor confirms that the data is on every replica's disk.
-    if synced {
+    // The coordinator will take the answer as proof that the data is on this disk.
+    if synced && !core.is_durable(head.slot) {
         core.answer_when_synced(DeferredAnswer::Copy(to, head, message));
     } else {
         core.send(to, head, message);

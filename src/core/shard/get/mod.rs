@@ -47,7 +47,7 @@ use crate::causality::{Dot, DotSet, Entry, Seen};
 use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
-use crate::storage::{ValuePointer, VictimSegments};
+use crate::storage::{Batch, ValuePointer, VictimSegments};
 use crate::wire::{FailureReason, Fetched, GetRef, Level, Options, Read, Source};
 
 use answer::{Readiness, fail_get, readiness, reply_get};
@@ -70,8 +70,9 @@ pub(super) enum Purpose {
     Show,
     /// The same, for a key whose subkeys have turned out not to matter.
     ShowPlain,
-    /// The read collects the replicas' clocks for the group of typed requests with this ID.
-    Survey(u64),
+    /// The read collects the replicas' clocks for the group of typed requests with this ID. If it is
+    /// `synced`, they answer only when the slot is durable.
+    Survey { group: u64, synced: bool },
     /// The read only serves to delete expired values. The number identifies that removal.
     Remove(u64),
     /// The read is the first half of a change of the key's TTL.
@@ -131,6 +132,10 @@ pub(super) struct GetRequest {
     met_subkeys: bool,
     /// The clocks of the replicas that had writes which the local one lacked when they answered.
     ahead: Vec<(MemberNumber, DotSet)>,
+    /// The replicas that had all writes of the local one when they answered.
+    agreeing: BTreeSet<MemberNumber>,
+    /// The last local batch that was durable when the read began.
+    durable: Batch,
 }
 
 /// The reads that a shard coordinates.
@@ -164,6 +169,7 @@ impl GetRequest {
         self.pending.clear();
         self.to_retry.clear();
         self.answers.clear();
+        self.agreeing.clear();
         self.recovering.clear();
         self.loading = false;
     }
@@ -207,9 +213,11 @@ impl GetRequest {
 }
 
 impl GetRequest {
-    /// Whether every replica must have the floor on disk before the read is answered.
+    /// Whether replicas answer only with what is on their disks: for a floor that each must have, or
+    /// for a write that may find nothing to do.
     fn wants_synced(&self) -> bool {
         self.floor_on_each && !self.floor.is_empty()
+            || matches!(self.purpose, Purpose::Survey { synced: true, .. } | Purpose::Renew(_))
     }
 
     /// Whether the answers together include the floor, or at level all, whether each one does.
@@ -237,9 +245,19 @@ impl Gets {
         purpose: Purpose,
     ) {
         // A client's read has tried the fast path before it was decoded, but a survey has no frame.
-        if matches!(purpose, Purpose::Survey(_)) && floor.is_empty() && is_enabled() {
+        if let Purpose::Survey { synced, .. } = purpose
+            && floor.is_empty()
+            && is_enabled()
+        {
             let (level, timeout_ms, key) = (get.level, get.timeout_ms, get.key.as_bytes());
-            if self.read_fast(core, reply_to, token, options, &GetRef { level, timeout_ms, key }) {
+            if self.read_fast(
+                core,
+                reply_to,
+                token,
+                options,
+                &GetRef { level, timeout_ms, key },
+                synced,
+            ) {
                 return;
             }
         }
@@ -305,6 +323,8 @@ impl Gets {
             expiry: ExpiryState::default(),
             met_subkeys: false,
             ahead: Vec::new(),
+            agreeing: BTreeSet::new(),
+            durable: core.durable_batch(),
         };
         let id = core.ids.draw();
         read_local(core, &mut request);
@@ -342,6 +362,9 @@ impl Gets {
         get.ahead.retain(|(member, _)| *member != from);
         if !clock.is_within(core.store.clock(get.slot())) {
             get.ahead.push((from, clock.clone()));
+        }
+        if get.wants_synced() && core.store.clock(get.slot()).is_within(&clock) {
+            get.agreeing.insert(from);
         }
         // A gap shows that the replica has missed writes. Later reads avoid it for a while, because
         // each of its stale answers would cost a repair.

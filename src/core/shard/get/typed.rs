@@ -9,10 +9,11 @@ use bytes::Bytes;
 
 use super::{GetRequest, Purpose};
 use crate::causality::{Dot, Renewal, Seen};
+use crate::ring::MemberNumber;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
-use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest};
+use crate::shard::in_flight::typed::{Agreement, ReplyForm, Survey, TypedRequest};
 use crate::shard::local_replica::{is_number, may_be_number};
 use crate::storage::ValuePointer;
 use crate::types::DataType;
@@ -26,7 +27,7 @@ impl GetRequest {
                 || core.store.is_typed(self.token, self.key.as_bytes())
         };
         match &self.purpose {
-            Purpose::Survey(_) => true,
+            Purpose::Survey { .. } => true,
             Purpose::ShowPlain => false,
             // A context selects plain values.
             Purpose::Renew(requested) => requested.only.is_none() && has_subkeys(),
@@ -39,7 +40,7 @@ impl GetRequest {
         match &self.purpose {
             Purpose::Show | Purpose::Remove(_) => true,
             Purpose::Renew(requested) => requested.only.is_none(),
-            Purpose::Survey(_) | Purpose::ShowPlain => false,
+            Purpose::Survey { .. } | Purpose::ShowPlain => false,
         }
     }
 
@@ -86,23 +87,34 @@ impl GetRequest {
         self.counted() >= Level::Quorum.needed(replicas)
     }
 
-    /// Passes a read that has enough answers on to the commands.
-    pub(super) fn hand_over(&mut self, core: &mut Core) {
-        let Some(reply_to) = self.reply_to.take() else { return };
+    /// What a read that has enough answers has found out about the replicas.
+    pub(super) fn take_survey(&mut self, core: &Core) -> Survey {
         let mut ahead = std::mem::take(&mut self.ahead);
         ahead.retain(|(member, _)| {
             self.answers.contains_key(member) && !self.recovering.contains(member)
         });
-        let is_majority = self.has_majority(core);
-        let survey = Survey {
+        let counts =
+            |it: &&MemberNumber| self.answers.contains_key(it) && !self.recovering.contains(it);
+        let agrees = |it: &&MemberNumber| core.is_me(**it) || self.agreeing.contains(it);
+        let replicas = self.replica_set.iter().filter(counts).filter(agrees).count() as u8;
+        Survey {
             began_ms: self.began_ms,
             ahead,
             answered: self.reported_answers(),
-            is_majority,
-        };
+            is_majority: self.has_majority(core),
+            agreement: Agreement { replicas, durable: self.durable },
+        }
+    }
+
+    /// Passes a read that has enough answers on to the commands.
+    pub(super) fn hand_over(&mut self, core: &mut Core) {
+        let Some(reply_to) = self.reply_to.take() else { return };
+        let survey = self.take_survey(core);
         let (key, terms, deadline) = (self.key.clone(), (self.level, self.options), self.deadline);
         let request = match std::mem::replace(&mut self.purpose, Purpose::Show) {
-            Purpose::Survey(id) => return core.ready.push_back(Ready::Surveyed(id, survey)),
+            Purpose::Survey { group, .. } => {
+                return core.ready.push_back(Ready::Surveyed(group, survey));
+            }
             Purpose::Remove(_) => TypedRequest::reading(
                 (reply_to, ReplyForm::Sweep(Vec::new())),
                 key,

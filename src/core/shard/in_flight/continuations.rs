@@ -178,12 +178,9 @@ pub(in crate::shard) struct PendingRenewal {
     pub(in crate::shard) seen: Seen<()>,
     /// When each value expires if it is not renewed.
     pub(in crate::shard) deadlines: BTreeMap<Dot, Option<u64>>,
-    /// The wall clock before the replicas were asked.
-    pub(in crate::shard) began_ms: u64,
+    pub(in crate::shard) survey: Survey,
     /// When the client stops waiting.
     pub(in crate::shard) deadline: Duration,
-    /// How many replicas answered and how many were needed, if an available read was short.
-    pub(in crate::shard) shortfall: Option<(u8, u8)>,
 }
 
 /// Expired values that a read hides.

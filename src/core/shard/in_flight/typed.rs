@@ -11,6 +11,7 @@ use crate::causality::DotSet;
 use crate::key::Key;
 use crate::ring::MemberNumber;
 use crate::rules::{Rule, holds};
+use crate::storage::Batch;
 use crate::wire::{
     Action, Command, Commands, Expiry, Level, Operation, Options, Put, Read, Renew, Request, Write,
 };
@@ -44,6 +45,8 @@ pub(in crate::shard) enum ReplyForm {
     Overwrite(Box<Write>),
     /// That of this renewal.
     Renewal(Box<Renew>),
+    /// That of a renewal which has left this many plain values as they were. It has no commands.
+    Unrenewed { renew: Box<Renew>, values: u16 },
     /// None: the request deletes what has expired, and these void runs.
     Sweep(Vec<Key>),
 }
@@ -59,6 +62,17 @@ pub(in crate::shard) struct Survey {
     pub(in crate::shard) answered: (u8, u8),
     /// Whether those that answered are a majority of all replicas.
     pub(in crate::shard) is_majority: bool,
+    pub(in crate::shard) agreement: Agreement,
+}
+
+/// How many replicas had all of the local copy of a slot on their disks when they answered.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::shard) struct Agreement {
+    /// Their number, including this replica. Others count only if they were asked about their disks.
+    pub(in crate::shard) replicas: u8,
+    /// The last local batch that was durable when they were asked. The number says nothing about
+    /// a slot that has changed after it.
+    pub(in crate::shard) durable: Batch,
 }
 
 /// Commands for one key, with everything that is needed to answer them.
@@ -165,7 +179,7 @@ impl TypedRequest {
             ReplyForm::Sweep(_) => return None,
             ReplyForm::Read(plain) => return Some(Request::Get(plain.0)),
             ReplyForm::Overwrite(write) => return Some(Request::Put(*write)),
-            ReplyForm::Renewal(renew) => Action::Renew(*renew),
+            ReplyForm::Renewal(renew) | ReplyForm::Unrenewed { renew, .. } => Action::Renew(*renew),
             ReplyForm::Results => Action::Commands(self.commands),
         };
         let (level, strict) = self.terms.write.unwrap_or_default();

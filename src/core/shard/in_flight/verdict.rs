@@ -4,6 +4,7 @@
 
 use crate::causality::DotSet;
 use crate::ring::Slot;
+use crate::storage::Batch;
 
 /// What the other replicas have said of some slots. It must be used in the step in which it is
 /// complete, because the local copy may be reset later.
@@ -11,17 +12,25 @@ use crate::ring::Slot;
 pub(in crate::shard) struct Verdict {
     /// The wall clock before the replicas were asked. Expiry is judged by this time.
     pub(in crate::shard) began_ms: u64,
+    /// The last local batch that was durable at that time.
+    pub(in crate::shard) durable: Batch,
     has_failed: bool,
     /// The slots for which too few replicas have answered.
     excluded: Vec<Slot>,
-    /// The clocks that differed from the local ones when the confirmation began.
+    /// The clocks that differed from the local ones when the confirmation began, or were not durable.
     differing: Vec<(Slot, DotSet)>,
 }
 
 impl Verdict {
     /// The verdict before any answer.
-    pub(in crate::shard) fn begun_at(began_ms: u64) -> Self {
-        Verdict { began_ms, has_failed: false, excluded: Vec::new(), differing: Vec::new() }
+    pub(in crate::shard) fn begun_at(began_ms: u64, durable: Batch) -> Self {
+        Verdict {
+            began_ms,
+            durable,
+            has_failed: false,
+            excluded: Vec::new(),
+            differing: Vec::new(),
+        }
     }
 
     /// Records that these slots cannot be confirmed.

@@ -30,10 +30,15 @@ impl PageDraft {
             copies.entry(copy.slot).or_default().push(copy);
         }
         let mut keys = Vec::new();
-        for copies in copies.values_mut() {
-            // Replicas mostly agree, and a copy joined with itself is that copy.
-            copies.dedup();
-            add_live(copies, through, self.began_ms, &mut keys);
+        for (slot, copies) in &mut copies {
+            let mut witnesses = 1;
+            if self.asked.for_deletion && holds(Rule::ConfirmNoOp) {
+                witnesses = Level::Quorum.needed(self.ring.replica_set(*slot).len());
+            } else {
+                // Replicas mostly agree, and a copy joined with itself is that copy.
+                copies.dedup();
+            }
+            add_live(copies, witnesses, through, self.began_ms, &mut keys);
         }
         let mut parts: BTreeMap<MemberNumber, Vec<&ReplicaList>> = BTreeMap::new();
         self.parts.iter().for_each(|part| parts.entry(part.member).or_default().push(part));
@@ -97,8 +102,15 @@ impl ReplicaList {
     }
 }
 
-/// Adds the keys of a slot that have a live, unexpired value, in token order.
-fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec<TypedKey>) {
+/// Adds the keys of a slot that have a live, unexpired value, in token order. A value counts as
+/// deleted if `witnesses` of the copies say so.
+fn add_live(
+    copies: &[&ListedSlot],
+    witnesses: usize,
+    through: Token,
+    now_ms: u64,
+    lines: &mut Vec<TypedKey>,
+) {
     let expired = Vec::from_iter(copies.iter().map(|copy| BTreeSet::from_iter(&copy.expired)));
     let mut keys: BTreeMap<(Token, &Key), Vec<Option<&Entry<()>>>> = BTreeMap::new();
     for (at, copy) in copies.iter().enumerate() {
@@ -113,12 +125,12 @@ fn add_live(copies: &[&ListedSlot], through: Token, now_ms: u64, lines: &mut Vec
                 Section::TtlRecord | Section::Marks | Section::Versions => DataType::String,
                 Section::Cells(data_type) => data_type,
             };
-            if token <= through && is_collection_live(copies, &entries) {
+            if token <= through && is_collection_live(copies, &entries, witnesses) {
                 add_type(key, data_type, lines);
             }
             continue;
         }
-        let live = live(copies, &entries);
+        let live = live(copies, &entries, witnesses);
         let mut renewals = Renewals::NONE;
         entries.iter().flatten().for_each(|entry| renewals.join(entry.renewals()));
         // This only drops the renewals that others replace. `live` says which values are gone.
@@ -205,7 +217,11 @@ fn is_list(before: KeyTypes, data_type: DataType) -> bool {
 
 /// Whether a counter or a collection exists. A copy that lists it is overruled by one that does
 /// not, and that has seen its values: those that are named, or else all that the first copy has.
-fn is_collection_live(copies: &[&ListedSlot], entries: &[Option<&Entry<()>>]) -> bool {
+fn is_collection_live(
+    copies: &[&ListedSlot],
+    entries: &[Option<&Entry<()>>],
+    witnesses: usize,
+) -> bool {
     let all = || copies.iter().zip(entries);
     all().any(|(copy, entry)| {
         let Some(entry) = entry else { return false };
@@ -213,12 +229,12 @@ fn is_collection_live(copies: &[&ListedSlot], entries: &[Option<&Entry<()>>]) ->
             [] => copy.clock.is_within(&other.clock),
             values => values.iter().all(|(dot, ())| other.clock.contains(*dot)),
         };
-        !all().any(|(other, theirs)| theirs.is_none() && has_seen(other))
+        all().filter(|(other, theirs)| theirs.is_none() && has_seen(other)).count() < witnesses
     })
 }
 
 /// The values of a key that are live, given each replica's copy of the slot and of the key.
-fn live(copies: &[&ListedSlot], entries: &[Option<&Entry<()>>]) -> Vec<Dot> {
+fn live(copies: &[&ListedSlot], entries: &[Option<&Entry<()>>], witnesses: usize) -> Vec<Dot> {
     let has = |at: usize, dot: Dot| entries[at].is_some_and(|entry| entry.value(dot).is_some());
     let knows = |at: usize, dot: Dot| {
         let entry = entries[at];
@@ -230,7 +246,9 @@ fn live(copies: &[&ListedSlot], entries: &[Option<&Entry<()>>]) -> Vec<Dot> {
         let dots = entry.iter().flat_map(|entry| entry.dots());
         // A value that several replicas have is counted only at the first.
         let first = dots.filter(|dot| !(0..at).any(|before| has(before, *dot)));
-        live.extend(first.filter(|dot| !all.clone().any(|other| gone(other, *dot))));
+        live.extend(
+            first.filter(|dot| all.clone().filter(|other| gone(*other, *dot)).count() < witnesses),
+        );
     }
     live
 }
@@ -282,7 +300,7 @@ mod tests {
             };
             let read = join(&replicas.iter().map(seen).collect::<Vec<_>>()).values.len();
             let mut lines = Vec::new();
-            add_live(&replicas.iter().collect::<Vec<_>>(), Token(u64::MAX), 0, &mut lines);
+            add_live(&replicas.iter().collect::<Vec<_>>(), 1, Token(u64::MAX), 0, &mut lines);
             prop_assert_eq!(lines.first().map_or(0, |line| line.info.siblings), read as u16);
         }
     }

@@ -66,6 +66,8 @@ struct PageRequest {
     from: Token,
     limit: u32,
     is_sparse: bool,
+    /// See [`KeyQuery::for_deletion`].
+    for_deletion: bool,
     /// The state of a page in byte order.
     sorted: Option<SortedPage>,
 }
@@ -116,11 +118,12 @@ impl Lists {
         query: KeyQuery,
         bounds: Option<KeyBounds>,
     ) {
-        let KeyQuery { bucket, prefix, after, limit } = query;
+        let KeyQuery { bucket, prefix, after, limit, for_deletion } = query;
         let wanted = KeyFilter { bucket, prefix };
         let limit = limit.clamp(1, core.config.list_max);
         let asked = match bounds {
             None => KeyPage::first_token(&after).map(|from| PageRequest {
+                for_deletion,
                 is_sparse: wanted.bucket.is_some(),
                 wanted,
                 from,
@@ -129,6 +132,7 @@ impl Lists {
             }),
             Some(KeyBounds { start, end, has_history }) => {
                 KeyBounds::first_name(&after).map(|from| PageRequest {
+                    for_deletion,
                     wanted,
                     from: Token(0),
                     limit: sorted::share_of(limit, core.config.shards),

@@ -9,6 +9,7 @@
 //! fsynced (or written, in that configuration). Even a delta that changed nothing waits, because
 //! the data that made it redundant may not be durable yet.
 
+use crate::ring::Slot;
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
@@ -20,6 +21,31 @@ impl Core {
     /// Records that the open batch holds new data. Must be called whenever something is staged.
     pub(in crate::shard) fn staged(&mut self) {
         self.unsynced.last_staged = self.store.open_batch();
+    }
+
+    /// [`Core::staged`] for a change of a slot's entries or clock.
+    #[inline]
+    pub(in crate::shard) fn staged_in(&mut self, slot: Slot) {
+        self.staged();
+        self.unsynced.changed_in[usize::from(slot.number())] = self.unsynced.last_staged.0;
+    }
+
+    /// The last batch whose writes may be acknowledged.
+    #[inline]
+    pub(in crate::shard) fn durable_batch(&self) -> Batch {
+        self.store.synced().max(self.unsynced.appended)
+    }
+
+    /// Whether a slot has changed after this batch.
+    #[inline]
+    pub(in crate::shard) fn has_changed_after(&self, slot: Slot, batch: Batch) -> bool {
+        self.unsynced.changed_in[usize::from(slot.number())] > batch.0
+    }
+
+    /// Whether all changes of a slot may be acknowledged.
+    #[inline]
+    pub(in crate::shard) fn is_durable(&self, slot: Slot) -> bool {
+        !self.has_changed_after(slot, self.durable_batch()) || !holds(Rule::ConfirmDurably)
     }
 
     /// Runs a continuation once everything staged so far is durable, or once it is known that it

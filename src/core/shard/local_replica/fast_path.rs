@@ -92,7 +92,7 @@ impl Core {
     fn after_subkey_staged(&mut self, at: &Position, dot: Dot) {
         self.recent_writes.note(at.0.slot(), &at.1, &[dot]);
         self.orders.note_stored_change(&at.1, &self.store);
-        self.staged();
+        self.staged_in(at.0.slot());
         if !Subkey::is_marks(&at.1) {
             self.entry_counts.note_stored_change(at.0.slot(), &at.1, &self.store);
             self.key_changed(at.0, at.1.as_bytes());

@@ -186,7 +186,7 @@ impl Core {
         self.store.stage_entry(slot, key, dots, deletes, entry);
         self.entry_counts.note_stored_change(slot, key, &self.store);
         self.orders.note_stored_change(key, &self.store);
-        self.staged();
+        self.staged_in(slot);
         // Without a new dot or a removed value, the entry was only written again.
         if (!dots.is_empty() || after != before) && self.listeners.exist() && !is_marks {
             self.key_changed(Token::of(key), key.as_bytes());
@@ -197,7 +197,7 @@ impl Core {
     /// before.
     pub(in crate::shard) fn merge_clock(&mut self, slot: Slot, clock: &DotSet) {
         self.store.stage_clock(slot, clock);
-        self.staged();
+        self.staged_in(slot);
     }
 
     /// Writes a key's entry to the log again, unchanged.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::plan::{Plan, plan_put};
 use super::{PutRequest, Puts};
-use crate::causality::{Actor, Delta, Dot, DotSet};
+use crate::causality::{Delta, DotSet};
 use crate::key::Key;
 use crate::shard::core::Core;
 use crate::shard::fast_path_switch::is_enabled;
@@ -85,11 +85,11 @@ impl Puts {
         if may_be_fast && self.write_batch_fast(core, reply_to, &write, &plan, &batch) {
             return;
         }
-        // The first delta, or the turn, stands for the batch wherever a write needs a dot.
-        let earlier = match batch.turn {
-            Some(turn) => Some(Delta::delete(Dot::new(Actor::TURNS, turn), DotSet::EMPTY)),
-            None => batch.deltas.first().map(|(_, delta)| delta.clone()),
-        };
+        // The first delta stands for the batch wherever a write needs one.
+        let earlier = Some(match batch.turn.is_some() || batch.is_empty() {
+            true => Delta::delete(batch.dot(), DotSet::EMPTY),
+            false => batch.deltas[0].1.clone(),
+        });
         let batch = Some(Box::new(batch));
         self.execute(core, hints, reply_to, write, Plan { earlier, batch, ..plan });
     }

@@ -117,7 +117,7 @@ pub(in crate::shard) fn store_fast(
         None if !is_simple_delete(&found) => return false,
         None => core.store.stage_delete((slot, token, key), dot),
     }
-    core.staged();
+    core.staged_in(slot);
     core.key_changed(token, key);
     core.when_synced(AfterFsync::Voted(from, head));
     true

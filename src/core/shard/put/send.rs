@@ -88,7 +88,8 @@ fn store_of(put: &PutRequest) -> Store {
 pub(super) fn send_hint(core: &mut Core, id: u64, put: &mut PutRequest, owed_to: MemberNumber) {
     // Each replica counts once, by itself or through one hint, so another hint would add nothing.
     // A hint of a serial operation would not count, and could not bring its turn.
-    if put.acks.covers(owed_to) || put.is_serial() {
+    let is_barrier = put.batch.as_ref().is_some_and(|batch| batch.is_empty());
+    if put.acks.covers(owed_to) || put.is_serial() || is_barrier {
         return;
     }
     // A fallback leaves the list when it is tried, so that it never stands in for two replicas.

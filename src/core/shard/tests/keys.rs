@@ -53,6 +53,7 @@ fn query(prefix: &str, after: &str, limit: u32) -> KeyQuery {
         prefix: prefix.into(),
         after: after.to_owned(),
         limit,
+        for_deletion: false,
     }
 }
 

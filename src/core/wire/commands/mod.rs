@@ -150,7 +150,7 @@ impl ScoreConditions {
         })
     }
 
-    fn is_none(&self) -> bool {
+    pub(crate) fn is_none(&self) -> bool {
         *self == ScoreConditions::default()
     }
 }

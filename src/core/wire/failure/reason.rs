@@ -373,6 +373,22 @@ impl FailureReason {
         FailureReason::UpgradeIncomplete { ability: ability.to_owned() }
     }
 
+    /// The refusal of a write for which no fallback can count, although its client has allowed them. It
+    /// must not advise a sloppy quorum.
+    pub(crate) fn without_fallbacks(self) -> Self {
+        match self {
+            FailureReason::TooFewReplicasForWrite { level, needed, reachable, .. } => {
+                FailureReason::TooFewReplicasForRead {
+                    level,
+                    needed,
+                    reachable,
+                    catching_up: false,
+                }
+            }
+            other => other,
+        }
+    }
+
     /// The class of the reason. It decides the HTTP status, the Redis error and the exit code.
     pub fn code(&self) -> FailureCode {
         match self {

@@ -92,6 +92,8 @@ pub struct FetchRef<'a> {
     pub have: Option<Dot>,
     /// The renewal of that value that the coordinator has.
     pub renewal: Option<Dot>,
+    /// See [`Fetch::synced`](super::Fetch::synced).
+    pub synced: bool,
 }
 
 /// A replica's copy that has no value which the coordinator lacks.
@@ -410,8 +412,8 @@ impl<'a> FetchRef<'a> {
             2 => (Some(dot(&mut reader)?), Some(dot(&mut reader)?)),
             _ => return None,
         };
-        // An answer that must wait for an fsync needs the slow path.
-        (reader.rest() == [0]).then_some(FetchRef { key, have, renewal })
+        let [synced @ (0 | 1)] = *reader.rest() else { return None };
+        Some(FetchRef { key, have, renewal, synced: synced == 1 })
     }
 
     /// Appends the body, which [`decode`](super::decode) reads as a [`Fetch`](super::Fetch).
@@ -421,7 +423,7 @@ impl<'a> FetchRef<'a> {
         out.put_byte(u8::from(self.have.is_some()) + u8::from(self.renewal.is_some()));
         self.have.into_iter().for_each(|dot| put_dot(out, dot));
         self.renewal.into_iter().for_each(|dot| put_dot(out, dot));
-        out.put_byte(0);
+        out.put_byte(self.synced.into());
     }
 }
 

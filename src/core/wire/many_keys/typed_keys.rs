@@ -73,10 +73,14 @@ pub struct KeyQuery {
     pub after: String,
     /// The maximum number of keys.
     pub limit: u32,
+    /// Whether the keys are listed in order to delete them. The list then includes those whose last delete
+    /// has not reached a quorum. Earlier releases ignore this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub for_deletion: bool,
 }
 
 impl From<KeyQuery> for Question {
-    fn from(KeyQuery { bucket, prefix, after, limit }: KeyQuery) -> Self {
+    fn from(KeyQuery { bucket, prefix, after, limit, .. }: KeyQuery) -> Self {
         Question::Keys { bucket, prefix, after, limit }
     }
 }

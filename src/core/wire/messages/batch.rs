@@ -4,7 +4,7 @@
 //! Invariant: every delta of a batch belongs to its key, to that key's history, or to the marks of its
 //! slot. In a serial bucket it may belong to any key. Not here: its bytes (`body`).
 
-use crate::causality::{Delta, DotSet, Value};
+use crate::causality::{Actor, Delta, Dot, DotSet, Renewals, Value};
 use crate::key::Key;
 use crate::ring::MemberNumber;
 use crate::types::Subkey;
@@ -58,6 +58,27 @@ impl WriteBatch {
     /// A batch of ordinary writes for a replica.
     pub fn new(key: Key, needs: DotSet, deltas: Vec<(Key, Delta<Value>)>) -> Self {
         WriteBatch { turn: None, ..WriteBatch::serial(key, needs, deltas, 0) }
+    }
+
+    /// A batch that writes nothing. Its acknowledgement shows that a replica has `needs` durably.
+    pub fn barrier(key: Key, needs: DotSet) -> Self {
+        // The encoding requires a delta, and every release takes one without dots for a duplicate.
+        let nothing = Delta::renew(Renewals::NONE);
+        WriteBatch::new(key.clone(), needs, vec![(key, nothing)])
+    }
+
+    /// The dot that stands for the batch wherever a write needs one: its turn, or its first dot.
+    #[inline]
+    pub fn dot(&self) -> Dot {
+        let first = self.deltas.first().and_then(|(_, delta)| delta.dots().next());
+        first
+            .filter(|_| self.turn.is_none())
+            .unwrap_or(Dot::new(Actor::TURNS, self.turn.unwrap_or(0)))
+    }
+
+    /// Whether the batch has no write, which a fallback could keep.
+    pub fn is_empty(&self) -> bool {
+        self.deltas.iter().all(|(_, delta)| delta.dots().next().is_none())
     }
 
     /// The bytes of the keys and values.

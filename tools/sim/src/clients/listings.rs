@@ -138,6 +138,7 @@ impl Lister {
             prefix: if self.rng.chance(0.4) { key.name.clone().into_bytes() } else { Vec::new() },
             after: if mix.is_whole { String::new() } else { first.first_token().0.to_string() },
             limit: if mix.is_whole { 100 } else { self.rng.pick(&[1, 2, 100]) },
+            for_deletion: false,
         };
         let is_export = self.rng.chance(mix.exports);
         // Byte order needs an index with files.

@@ -423,7 +423,13 @@ impl Coordinator<'_> {
             Phase::Looking | Phase::Claiming(_) | Phase::Proposing(_) => {
                 let (voters, began_ms) = (clocks.len() as u8 + 1, group.survey.began_ms);
                 let answered = (voters, voters);
-                let survey = Survey { began_ms, ahead: clocks, answered, is_majority: true };
+                let survey = Survey {
+                    began_ms,
+                    ahead: clocks,
+                    answered,
+                    is_majority: true,
+                    ..Survey::default()
+                };
                 group.survey = survey;
                 group.stage = Stage::Surveying;
                 self.catch_up(id, group);

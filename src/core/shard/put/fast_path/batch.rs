@@ -47,6 +47,11 @@ impl FastBatch {
     pub(in crate::shard) fn epoch(&self) -> Epoch {
         self.others.replica_set_epoch
     }
+
+    /// The same terms, under which no fallback counts.
+    pub(in crate::shard) fn strict(self) -> Self {
+        FastBatch { strict: true, ..self }
+    }
 }
 
 impl Puts {
@@ -100,11 +105,11 @@ impl Puts {
         }
         core.metrics.puts += 1;
         let (began, timeout) = (core.now.elapsed, core.config.timeout(timeout_ms));
-        let mut dots = batch.deltas.iter().flat_map(|(_, delta)| delta.dots());
+
         let fast = FastPut {
             reply_to,
             token,
-            dot: dots.next().expect("a write has a dot"),
+            dot: batch.dot(),
             operation: 0,
             level,
             strict,

@@ -166,7 +166,7 @@ fn store(
     let value =
         ValueRef::appended(&core.send_buffer.bytes(&frame)[value_at - frame.start..], expires_at);
     core.store.stage_value((slot, token, put.key), *found, *dot, value);
-    core.staged();
+    core.staged_in(slot);
     core.key_changed(token, put.key);
     frame
 }
@@ -184,7 +184,7 @@ fn store_delete(
         Some(())
     });
     core.store.stage_delete((header.slot, header.token, key), dot);
-    core.staged();
+    core.staged_in(header.slot);
     core.key_changed(header.token, key);
     frame.expect("a key fits into a frame")
 }
