@@ -90,6 +90,7 @@ impl World {
             ring,
             renamed_ring: None,
             rolled_back: false,
+            memory_rollbacks: 0,
             is_avoided: false,
             late: Vec::new(),
             peers,

@@ -191,7 +191,7 @@ impl Control {
             }
             Event::Lane(member, open) => {
                 if let Phase::Member(members) = &mut self.core.phase {
-                    members.lane(member, open, self.core.me.now);
+                    members.lane(member, open, self.core.me.now, &mut self.core.effects);
                 }
             }
             Event::LaneChecked(member) => {

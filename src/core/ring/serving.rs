@@ -81,6 +81,7 @@ mod tests {
             ring,
             renamed_ring: None,
             rolled_back: false,
+            memory_rollbacks: 0,
             is_avoided: false,
             late: Vec::new(),
             peers,

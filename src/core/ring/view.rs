@@ -41,6 +41,8 @@ pub struct View {
     /// Whether a member remembers more of this node's logs than they hold, so that durable data is
     /// missing.
     pub rolled_back: bool,
+    /// How often members have reported that this process has gone back to a snapshot of its memory.
+    pub memory_rollbacks: u32,
     /// Whether this node does not store writes in time, so that the other members do without it.
     pub is_avoided: bool,
     /// The members whose lanes have carried no large message for a few seconds. They may be up, but
@@ -119,5 +121,10 @@ impl View {
     pub fn is_up(&self, member: MemberNumber) -> bool {
         member == self.me
             || self.peers.get(&member).is_some_and(|peer| peer.liveness == Liveness::Up)
+    }
+
+    /// Whether any other member seems to be up.
+    pub fn reaches_a_peer(&self) -> bool {
+        self.peers.values().any(|peer| peer.liveness == Liveness::Up)
     }
 }

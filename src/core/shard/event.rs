@@ -105,6 +105,9 @@ pub enum Event {
     Retire(Actor, Actor),
     /// A disk read has finished, with the bytes or an error.
     Read(ReadTicket, Result<Vec<u8>, String>),
+    /// The process has not run for this long, or the wall clock has jumped as if it had not. It comes
+    /// before the requests that have arrived meanwhile.
+    Woken(Duration),
     /// Time has passed, so timers may be due.
     Tick,
 }

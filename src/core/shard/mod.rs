@@ -88,6 +88,7 @@ use batched::Batches;
 use commands::Coordinator;
 use expiry::{DeadlineScan, Removals};
 use feed::Feeds;
+use forward::reconnect::Reconnect;
 use forward::{Forwards, Handovers, Router};
 use gather::Gathers;
 use get::Gets;
@@ -130,6 +131,8 @@ pub struct Shard {
     forwards: Forwards,
     /// Routed requests of clients that cannot be sent yet.
     router: Router,
+    /// Requests of clients that wait for the connections to come back.
+    reconnect: Reconnect,
     /// The notices that this node or a peer is stopping.
     handovers: Handovers,
     /// Questions that were put to all members.
@@ -178,6 +181,7 @@ impl Shard {
             confirmations: Confirmations::default(),
             forwards: Forwards::default(),
             router: Router::default(),
+            reconnect: Reconnect::default(),
             handovers: Handovers::default(),
             gathers: Gathers::default(),
             lists: Lists::default(),
@@ -235,6 +239,7 @@ impl Shard {
     pub fn begin_return(&mut self) {
         self.handovers.begin_return(&mut self.core);
         self.anti_entropy.begin_return();
+        self.core.is_actor_unchecked = true;
     }
 
     /// Whether the handover of [`Shard::begin_return`] is still going on. It takes at most a few seconds.
@@ -295,6 +300,7 @@ impl Shard {
             self.batches.has_replies().then_some(self.core.now.elapsed),
             sweep,
             self.router.next_deadline(),
+            self.reconnect.next_deadline(),
             self.transactions.next_deadline(&self.core),
             self.handovers.next_deadline(&self.core),
             self.next_fast_path_timer(),

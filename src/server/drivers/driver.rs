@@ -58,6 +58,8 @@ const INBOX_TIME_FACTOR: u32 = 4;
 const TAIL_BYTES: usize = 32 << 20;
 /// The most threads that read for one shard, which is the queue depth that the disk sees from it.
 const READERS_MAX: usize = 16;
+/// After a pause of this length, other members may have reset their lanes to this node.
+const PAUSE_MIN: Duration = Duration::from_millis(300);
 const INBOX_TOKEN: Token = Token(usize::MAX);
 
 /// A poll for sockets, and its waker.
@@ -112,6 +114,9 @@ pub(in crate::server) struct Driver {
     pub(in crate::server) local_replies: Vec<(u64, Response)>,
     /// When the lanes that were opened under a removed secret are closed.
     pub(in crate::server) lanes_expire: Option<Duration>,
+    /// The uncorrected time at which the last round began, and the timeout of the poll after it.
+    last_round: Now,
+    poll_timeout: Option<Duration>,
     end: Option<End>,
 }
 
@@ -178,6 +183,8 @@ impl Driver {
             switches: Switches::default(),
             local_replies: Vec::new(),
             lanes_expire: None,
+            last_round: context.clock.system(),
+            poll_timeout: None,
             end: None,
             context,
         })
@@ -264,6 +271,7 @@ impl Driver {
         // Load shedding depends on how long rounds take, and on whether requests were left unread.
         self.shard.worked(elapsed.saturating_sub(self.now.elapsed), left);
         let timeout = until.map(|until| until.saturating_sub(elapsed));
+        self.poll_timeout = timeout;
         self.context.counters.rounds.increment();
         match self.sockets.poll.poll(events, timeout) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
@@ -283,8 +291,10 @@ impl Driver {
     }
 
     fn round(&mut self, events: &Events) -> io::Result<()> {
-        self.now = self.context.clock.now();
+        let system = self.context.clock.system();
+        self.now = self.context.clock.corrected(system);
         self.now_micros = self.now.elapsed.as_micros() as u64;
+        self.notice_pause(system);
         self.sampler.tick(self.now.elapsed);
         self.sockets.overloaded = self.shard.is_overloaded();
         // The poll is edge-triggered, so it does not report again what was left unread earlier.
@@ -334,6 +344,18 @@ impl Driver {
         }
         self.sockets.write_dirty();
         Ok(())
+    }
+
+    /// Tells the shard if this round begins much later than it was due, by either clock. The monotonic
+    /// clock of a virtual machine may stand still while it is paused.
+    fn notice_pause(&mut self, system: Now) {
+        let last = std::mem::replace(&mut self.last_round, system);
+        let by_wall_clock = Duration::from_millis(system.wall_ms.saturating_sub(last.wall_ms));
+        let passed = by_wall_clock.max(system.elapsed.saturating_sub(last.elapsed));
+        let away = passed.saturating_sub(self.poll_timeout.unwrap_or(Duration::MAX));
+        if away >= PAUSE_MIN * self.context.timeout_factor {
+            self.step(Event::Woken(away));
+        }
     }
 
     fn fire_timers(&mut self) {

@@ -23,6 +23,7 @@ impl Driver {
         self.index.on_view(self.shard.store_mut(), &view);
         let newly_down = self.lanes.newly_down(&view);
         let before = self.lanes.view.replace(view);
+        self.lanes.closed_since_view.clear();
         // A new ring may list newly revoked tokens.
         self.close_unauthorised();
         for member in newly_down {
@@ -92,6 +93,7 @@ impl Driver {
         }
         self.context.counters.lanes_lost.increment();
         log::info!("lane {lane} to member {member} broke: {why}");
+        self.lanes.closed_since_view.insert(member);
         self.context.control.lane_lost(member, lane);
         self.step(Event::LaneLost(member));
         self.give_view_to_shard();

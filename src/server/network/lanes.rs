@@ -9,7 +9,7 @@
 //! open. Not here: the frames in lanes (`drivers/members.rs`), dialling (`cluster/dial.rs`) and
 //! handshakes (`listener`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::links::Links;
 use crate::ring::{Liveness, MemberNumber, Slot, View};
@@ -39,6 +39,9 @@ pub(in crate::server) struct Lanes {
     shards: u16,
     pub(in crate::server) view: Option<View>,
     peers: BTreeMap<MemberNumber, PeerLanes>,
+    /// The members to which a lane has closed since the last view. Only the next view can tell whether
+    /// a new lane may be used, because the cause may be a rollback of this node.
+    pub(in crate::server) closed_since_view: BTreeSet<MemberNumber>,
 }
 
 /// The lanes that lead from this shard to one member.
@@ -54,7 +57,13 @@ struct PeerLanes {
 impl Lanes {
     /// No lanes yet, for this shard of a node with `shards` shards.
     pub(in crate::server) fn new(shard: u16, shards: u16) -> Self {
-        Lanes { shard, shards, view: None, peers: BTreeMap::new() }
+        Lanes {
+            shard,
+            shards,
+            view: None,
+            peers: BTreeMap::new(),
+            closed_since_view: BTreeSet::new(),
+        }
     }
 
     /// The view that was published last.
@@ -141,7 +150,7 @@ impl Lanes {
     pub(in crate::server) fn view_for_shard(&self) -> Option<View> {
         let mut view = self.view.clone()?;
         for (member, peer) in &mut view.peers {
-            if !self.all_open(*member) {
+            if !self.all_open(*member) || self.closed_since_view.contains(member) {
                 peer.liveness = Liveness::Down;
             }
         }

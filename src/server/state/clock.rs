@@ -44,7 +44,11 @@ impl Clock {
     }
 
     pub(in crate::server) fn now(&self) -> Now {
-        let system = self.system();
+        self.corrected(self.system())
+    }
+
+    /// The node's time at the moment of a reading of [`Clock::system`].
+    pub(in crate::server) fn corrected(&self, system: Now) -> Now {
         let origin_ms = self.origin_ms.load(Ordering::Acquire);
         let agreed_ms = (system.elapsed.as_millis() as u64).saturating_add_signed(origin_ms);
         if origin_ms == UNKNOWN || agreed_ms.abs_diff(system.wall_ms) <= CLOCK_TOLERANCE_MS {

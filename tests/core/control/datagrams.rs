@@ -85,6 +85,7 @@ fn beat() -> Heartbeat {
         cut_off_from: None,
         correction_ms: 0,
         clock_unchecked: false,
+        latest_probe: None,
         protocols: Protocols::default(),
         time_ms: 0,
         notices: Vec::new(),

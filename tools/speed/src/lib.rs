@@ -75,6 +75,7 @@ impl Nodes {
                 ring: Arc::clone(&ring),
                 renamed_ring: None,
                 rolled_back: false,
+                memory_rollbacks: 0,
                 is_avoided: false,
                 late: Vec::new(),
                 peers: others.map(|other| (MemberNumber(other), peer)).collect::<BTreeMap<_, _>>(),

@@ -64,8 +64,8 @@ impl Core {
     /// because votes may then be missing from the disk, too.
     pub(in crate::control) fn forget_votes(&mut self) {
         if self.register.forget() {
-            let sentence = "other members remember newer data of this node: its disk was restored from a \
-                            backup; restart it, and it will rejoin with a new node ID";
+            let sentence = "other members remember newer data of this node: it has gone back to a backup \
+                            or a snapshot; restart it, and it will rejoin with a new node ID";
             self.effects.push(Effect::Log(log::Level::Error, sentence.to_owned()));
             self.persist_register();
         }

@@ -29,7 +29,8 @@ use super::remote_member::ClockOffset;
 use super::{Ignored, Membership};
 use crate::control::event::{Effect, Now};
 use crate::ring::MemberNumber;
-use crate::wire::gossip::{Heartbeat, MAX_ACCUSERS, MemberState};
+
+use crate::wire::gossip::{Heartbeat, LatestProbe, MAX_ACCUSERS, MemberState};
 
 /// The time between two probes. It is the length of the first round of an inquiry.
 const PROBE_PERIOD: Duration = FIRST_ROUND;
@@ -59,6 +60,9 @@ const WITNESSES: usize = 5;
 const WITNESS_INTERVAL: Duration = Duration::from_secs(1);
 /// How many random members are probed after a start, besides the witnesses.
 const STARTUP_PROBES: usize = 3;
+
+/// How many sequence numbers a process skips when it learns that it has gone back to a snapshot.
+const ROLLBACK_SEQ_JUMP: u64 = 1 << 24;
 
 /// A probe that waits for its ack.
 #[derive(Debug)]
@@ -391,6 +395,10 @@ impl Membership {
         let Some(known) = self.others.get_mut(&from) else { return Err(Ignored::Stranger) };
         // A duplicate or overtaken probe would replace newer facts about its sender.
         if !known.is_new_probe(beat.seq) {
+            let latest = known.their_seq;
+            if beat.seq < latest {
+                self.send_overtaken(beat, latest, at, effects);
+            }
             return Err(Ignored::Stale);
         }
         self.changed |= known.stall != beat.stall || known.disk_was_slow != beat.disk_was_slow;
@@ -409,6 +417,17 @@ impl Membership {
         beat: &Heartbeat,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Ignored> {
+        if let Some(LatestProbe { run_id, seq }) = beat.latest_probe {
+            if run_id != self.local.run_id || seq <= self.detector.seq {
+                return Err(Ignored::Stale);
+            }
+            // Other members may remember still later probes.
+            self.detector.seq = seq.saturating_add(ROLLBACK_SEQ_JUMP).min(u64::MAX / 2);
+            self.memory_rollbacks = self.memory_rollbacks.saturating_add(1);
+            self.rolled_back = true;
+            self.changed = true;
+            return Ok(());
+        }
         let asked = self.detector.pending.get(&beat.seq);
         let counts =
             |open: &&PendingProbe| open.to == from && now.saturating_sub(open.at) <= ACK_TIMEOUT;
@@ -433,6 +452,7 @@ impl Membership {
                 correction_ms: (!beat.clock_unchecked).then_some(beat.correction_ms),
             });
         }
+        self.changed |= std::mem::take(&mut known.awaits_ack);
         self.changed |= known.unreachable || known.doubted;
         known.clear_doubts();
         // The flag `rolled_back` is believed only in an ack. A member's own probe may have been

@@ -20,8 +20,8 @@ use crate::ring::{Epoch, MemberNumber, NodeId};
 use crate::wire::datagram::Datagram;
 use crate::wire::gossip::{
     BODY_BYTES, Claim, ContactInfo, Digest, DiskState, FactVersion, Gossip, GossipHeader,
-    Heartbeat, IndirectProbe, MemberDetails, MemberState, News, NoticeCode, Protocols, StallCause,
-    heartbeat_bytes,
+    Heartbeat, IndirectProbe, LatestProbe, MemberDetails, MemberState, News, NoticeCode, Protocols,
+    StallCause, heartbeat_bytes,
 };
 
 /// What this node says of itself.
@@ -195,6 +195,7 @@ impl Membership {
             time_ms: 0,
             correction_ms: 0,
             clock_unchecked: false,
+            latest_probe: None,
             notices: self.local.notices.clone(),
             news: Vec::new(),
         }
@@ -288,6 +289,25 @@ impl Membership {
         }
         let beat =
             Heartbeat { rolled_back: true, ..self.beat_without_news(probe.head.from, probe.seq) };
+        effects.push(Effect::Datagram(at, Datagram::Ack(beat).encode()));
+    }
+
+    /// Answers a probe whose sender has been heard with a higher sequence number. Only the sender can
+    /// tell whether the probe was delayed, or whether the process has gone back to a snapshot.
+    pub(super) fn send_overtaken(
+        &self,
+        probe: &Heartbeat,
+        latest: u64,
+        at: SocketAddr,
+        effects: &mut Vec<Effect>,
+    ) {
+        let latest_probe = Some(LatestProbe { run_id: probe.head.run_id, seq: latest });
+        // No probe has the number 0, so earlier releases ignore this ack.
+        let beat = Heartbeat {
+            latest_probe,
+            log: Vec::new(),
+            ..self.beat_without_news(probe.head.from, 0)
+        };
         effects.push(Effect::Datagram(at, Datagram::Ack(beat).encode()));
     }
 

@@ -148,6 +148,8 @@ pub(super) struct Membership {
     random: ChaCha8Rng,
     /// Whether members remember more of this node than its disk: longer logs, or a later start.
     pub rolled_back: bool,
+    /// How often a member has remembered later probes of this process than it does itself.
+    memory_rollbacks: u32,
     /// The protocol that a leader has asked this node to commit to, until that is acted on;
     /// otherwise 0.
     pub asked_to_commit: u16,
@@ -200,6 +202,7 @@ impl Membership {
             own_fingerprint: 0,
             random: ChaCha8Rng::seed_from_u64(seed),
             rolled_back: false,
+            memory_rollbacks: 0,
             asked_to_commit: 0,
             superseded: false,
             changed: true,

@@ -64,9 +64,12 @@ pub(in crate::control) struct RemoteMember {
     pub lane: Option<bool>,
     /// Since when its data lanes have been open, or closed.
     pub lane_since: Now,
+    /// Whether it has answered no probe since its lanes were closed. A rollback of this node closes them
+    /// too, and the member would report that in its ack.
+    pub awaits_ack: bool,
     pub round_trip: RoundTrip,
     /// The highest sequence number of its probes. Lower ones are late or duplicates.
-    their_seq: u64,
+    pub their_seq: u64,
     /// The member's current name.
     pub name: String,
     pub epoch: Epoch,
@@ -138,6 +141,7 @@ impl RemoteMember {
             since: now,
             lane: None,
             lane_since: now,
+            awaits_ack: false,
             round_trip: RoundTrip::default(),
             their_seq: 0,
             name: member.name.clone(),
@@ -186,7 +190,7 @@ impl RemoteMember {
     /// Whether data may be sent to the member: it answers, and its lanes are not known to be
     /// broken.
     pub fn usable(&self) -> bool {
-        self.up && self.lane != Some(false)
+        self.up && self.lane != Some(false) && !self.awaits_ack
     }
 
     /// Whether heartbeats or hellos of the member still arrive, although it counts as down.

@@ -81,6 +81,14 @@ impl Membership {
         self.changed |= self.lane_checks.tick(now, &self.others, self.timeout_factor, effects);
         if is_due {
             self.report_broken_link(now, effects);
+            // The probe that was sent when their lanes opened may have been lost.
+            let awaited = self
+                .others
+                .iter()
+                .filter(|(_, it)| it.awaits_ack && it.up && it.lane == Some(true));
+            for member in Vec::from_iter(awaited.map(|(member, _)| *member)) {
+                self.call(now, member, effects);
+            }
         }
     }
 

@@ -81,6 +81,7 @@ fn beat(head: GossipHeader, seq: u64) -> Heartbeat {
         cut_off_from: None,
         correction_ms: 0,
         clock_unchecked: false,
+        latest_probe: None,
         notices,
         news,
     }

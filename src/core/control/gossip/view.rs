@@ -30,7 +30,7 @@ impl Membership {
     }
 
     /// Records whether the data lanes to a member are open, as the server reports it.
-    pub fn lane(&mut self, member: MemberNumber, open: bool, now: Now) {
+    pub fn lane(&mut self, member: MemberNumber, open: bool, now: Now, effects: &mut Vec<Effect>) {
         if let Some(known) = self.others.get_mut(&member) {
             if open {
                 self.lane_checks.begin(now);
@@ -39,6 +39,10 @@ impl Membership {
                 (known.lane, known.lane_since) = (Some(open), now);
             }
             (self.changed, self.next_publish) = (true, Duration::ZERO);
+            known.awaits_ack |= !open;
+            if open && known.awaits_ack {
+                self.call(now, member, effects);
+            }
         }
     }
 
@@ -121,6 +125,7 @@ impl Membership {
             ring: Arc::clone(&self.ring),
             renamed_ring: any_is_renamed.then(|| Arc::new(self.ring_with_current_names())),
             rolled_back: self.rolled_back,
+            memory_rollbacks: self.memory_rollbacks,
             is_avoided: self.is_avoided(self.me),
             late: self.late_members(),
             peers: peers.collect(),
@@ -182,6 +187,7 @@ impl Membership {
             epoch: self.ring.epoch,
             renamed_ring: view.renamed_ring.clone(),
             rolled_back: view.rolled_back,
+            memory_rollbacks: view.memory_rollbacks,
             is_avoided: view.is_avoided,
             late: view.late.clone(),
             peers: view.peers.clone(),
@@ -246,6 +252,7 @@ pub(super) struct PublishedView {
     epoch: Epoch,
     renamed_ring: Option<Arc<Ring>>,
     rolled_back: bool,
+    memory_rollbacks: u32,
     is_avoided: bool,
     late: Vec<MemberNumber>,
     peers: BTreeMap<MemberNumber, Peer>,

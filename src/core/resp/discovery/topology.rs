@@ -154,6 +154,7 @@ fn is_cut_off(ring: &Ring, roster: &Roster) -> bool {
         ring: Arc::new(ring.clone()),
         renamed_ring: None,
         rolled_back: false,
+        memory_rollbacks: 0,
         is_avoided: false,
         late: Vec::new(),
         peers,

@@ -314,6 +314,7 @@ fn with_feature(feature: Feature, is_replica: bool) -> (Model, Vec<String>) {
         ring,
         renamed_ring: None,
         rolled_back: false,
+        memory_rollbacks: 0,
         is_avoided: false,
         late: Vec::new(),
         peers: BTreeMap::new(),

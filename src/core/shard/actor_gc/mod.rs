@@ -29,6 +29,7 @@
 mod actors;
 mod fold;
 mod retired_list;
+mod rollback;
 mod vote;
 
 pub(super) use fold::Folding;

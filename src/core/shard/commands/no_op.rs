@@ -119,7 +119,7 @@ impl Coordinator<'_> {
 
     /// Fails if the survey of a sloppy write has gone on without enough replicas. Those may have
     /// what the write was meant to change.
-    fn check_survey(&self, group: &Group) -> Result<(), FailureReason> {
+    pub(super) fn check_survey(&self, group: &Group) -> Result<(), FailureReason> {
         let needed = self.replicas_for(group, group.terms.read)?;
         let answered = group.survey.answered.0.into();
         if answered >= needed || group.terms.options.available || !holds(Rule::NoBlindRemoval) {

@@ -425,6 +425,7 @@ impl Coordinator<'_> {
                     answered: (0, 1),
                     ..Survey::default()
                 };
+                let Some(mut group) = self.await_replicas(id, group) else { return };
                 group.asks_majority = true;
                 self.run_group(id, group);
             }

@@ -13,6 +13,7 @@ pub(super) mod hybrid_clock;
 pub(super) mod journal;
 pub(super) mod notifications;
 pub(super) mod orders;
+pub(super) mod recent_dots;
 pub(super) mod recent_writes;
 pub(super) mod recovery;
 pub(super) mod relay_groups;
@@ -76,6 +77,9 @@ pub(super) struct Core {
     /// The counters of the actor ID that the process began with, once this shard has changed to
     /// another. The next process may resume that ID.
     pub(super) retired_counters: Option<DotCounters>,
+    pub(super) recent_dots: recent_dots::RecentDots,
+    /// Whether the actor ID may be from before a restart, and no member has been reached since.
+    pub(super) is_actor_unchecked: bool,
     pub(super) ids: RequestIds,
     pub(super) unsynced: Unsynced,
     pub(super) loads: Loads<AfterRead>,
@@ -123,6 +127,8 @@ pub(super) struct Core {
     pub(super) slow_peers: SlowPeers,
     /// Whether this node has restarted, and its peers have not handed its keys back yet.
     pub(super) is_returning: bool,
+    /// Until when members that seem down may just not be connected yet (`forward::reconnect`).
+    pub(super) reconnects_until: Duration,
     pub(super) relays: Relays,
     pub(super) metrics: Metrics,
     pub(super) effects: Vec<Effect>,
@@ -163,6 +169,8 @@ impl Core {
             actor_nonce: config.actor_nonce,
             counters: DotCounters::of(store.minted_by(config.actor_nonce)),
             retired_counters: None,
+            recent_dots: recent_dots::RecentDots::default(),
+            is_actor_unchecked: false,
             // Request IDs start at a random number, so that an answer to a request of an earlier
             // process matches none of this one.
             ids: RequestIds(rng.random()),
@@ -196,6 +204,7 @@ impl Core {
             rejection: RejectionCache::default(),
             slow_peers: SlowPeers::default(),
             is_returning: false,
+            reconnects_until: Duration::ZERO,
             relays: Relays::default(),
             metrics: Metrics::default(),
             effects: Vec::new(),
@@ -223,6 +232,12 @@ impl Core {
 
     pub(super) fn is_up(&self, member: MemberNumber) -> bool {
         self.view.as_ref().is_some_and(|view| view.is_up(member))
+    }
+
+    /// Whether this node has just woken, or its connections have only begun to come back.
+    #[inline]
+    pub(super) fn is_reconnecting(&self) -> bool {
+        self.now.elapsed < self.reconnects_until
     }
 
     /// Whether this is a member of the ring other than this node.

@@ -11,6 +11,7 @@ use crate::ring::{Token, View};
 use crate::rules::{Rule, holds};
 use crate::shard::Shard;
 use crate::shard::event::Now;
+use crate::shard::forward::reconnect::Admitted;
 use crate::shard::forward::{RoutedRequest, can_coordinate};
 use crate::shard::get::Purpose;
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
@@ -74,6 +75,7 @@ impl Shard {
         let (requests, held) = self.admitted();
         let config = &self.core.config;
         self.core.view.as_ref().is_some_and(View::is_member)
+            && self.reconnect.len() == 0
             && requests + commands <= config.requests_max
             && held + bytes as u64 <= config.request_bytes_max
             && self.core.unsynced.len() + commands <= config.unsynced_max
@@ -148,6 +150,23 @@ impl Shard {
                 return self.core.refuse(reply_to, token, failure);
             }
         };
+        let arrived = self.core.now.elapsed;
+        self.dispatch(Admitted {
+            reply_to,
+            head: Head { token, ..head },
+            request,
+            scope,
+            floor,
+            arrived,
+        });
+    }
+
+    /// Forwards a request or starts to coordinate it, unless it must wait for connections.
+    pub(in crate::shard) fn dispatch(&mut self, admitted: Admitted) {
+        let Some(admitted) = self.reconnect.pass(&mut self.core, admitted) else { return };
+        let Admitted { reply_to, head, request, scope, floor, .. } = admitted;
+        let token = head.token;
+        self.core.before_request(&request, token.slot());
         let keyed = request.keyed();
         if let Some((keyed, commands)) = keyed.zip(request.commands())
             && commands.span_slots(keyed.key)
@@ -175,7 +194,7 @@ impl Shard {
             _ => {}
         }
         match keyed.filter(|_| !is_replica) {
-            None => self.coordinate(reply_to, Head { token, ..head }, request, floor),
+            None => self.coordinate(reply_to, head, request, floor),
             // Two nodes with different rings could otherwise pass a request back and forth.
             Some(Keyed { forwarded: true, .. }) => {
                 self.core.refuse(reply_to, token, FailureReason::NotAReplica);

@@ -230,7 +230,10 @@ impl Shard {
             | MessageRef::Fetch(_)
             | MessageRef::Fetched(_) => return false,
         };
-        if self.core.gate.holds_frames(token) {
+        if self.core.gate.holds_frames(token)
+            || self.reconnect.len() > 0
+            || self.core.is_actor_unchecked
+        {
             return false;
         }
         match self.admit(token, bytes) {
@@ -325,6 +328,7 @@ impl Shard {
             return false;
         }
         self.core.slow_peers.on_message(from);
+        self.core.note_contact(from);
         let newest = self.newest_ring_of(from, slot, epoch);
         let scope = Options::from_flags(header.flags).scope();
         let (core, head) = (&mut self.core, Head { slot, token, request, epoch, scope });

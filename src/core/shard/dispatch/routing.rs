@@ -10,6 +10,7 @@ use crate::ring::{MemberNumber, Token, View};
 use crate::shard::Shard;
 use crate::shard::core::replica_table::ReplicaTable;
 use crate::shard::event::{Effect, Event, Now, Origin};
+use crate::shard::forward::reconnect::Reconnect;
 use crate::shard::gather::{on_count, on_inspect};
 use crate::shard::get::on_fetch;
 use crate::shard::in_flight::continuations::Ready;
@@ -90,6 +91,10 @@ impl Shard {
                     self.resume(held);
                 }
             }
+            Event::Woken(away) => {
+                Reconnect::begin(&mut self.core);
+                self.core.on_woken(away);
+            }
             Event::Tick => self.on_tick(),
         }
         self.run_ready();
@@ -157,6 +162,7 @@ impl Shard {
             return;
         }
         self.core.slow_peers.on_message(from);
+        self.core.note_contact(from);
         if [Kind::Stored, Kind::StoredBeside, Kind::Declined].contains(&kind) {
             self.core.relays.on_answer(from, head.request, self.core.now.elapsed);
         }
@@ -261,6 +267,7 @@ impl Shard {
                 self.rebuild_stale_slot(head.slot);
             }
             PeerMessage::Page(page) => {
+                core.check_own_dots(head.slot, &page.clock);
                 self.anti_entropy.on_page(core, from, head, page);
                 self.coordinator().on_clock_grown(head.slot);
             }
@@ -299,7 +306,11 @@ impl Shard {
         self.update_retired_actors(&view);
         self.core.notifications.are_on = view.ring.policies.has_events();
         let before = self.core.view.replace(view.clone());
+        self.core.check_for_rollback(&view, before.as_ref());
         self.core.start_recovery_if_needed();
+        if before.as_ref().is_some_and(|before| before.memory_rollbacks < view.memory_rollbacks) {
+            self.discard_recent_dots(&view);
+        }
         self.core.update_recovery(&view);
         self.core.ask_for_new_epoch();
         self.update_transitions(&view);
@@ -316,6 +327,7 @@ impl Shard {
         if before.peers.keys().any(|member| !before.is_up(*member)) {
             self.core.last_outage = Some(self.core.now.elapsed);
         }
+        Reconnect::on_view(&mut self.core, &view, &before);
         // A member that went down will not answer, so no request may wait for it any longer.
         let went_down = |number: &MemberNumber| before.is_up(*number) && !self.core.is_up(*number);
         let lost: Vec<MemberNumber> = before.peers.keys().copied().filter(went_down).collect();
@@ -501,6 +513,9 @@ impl Shard {
         self.on_wait_timers();
         self.transactions.on_timers(&mut self.core);
         self.router.retry(&mut self.core, &mut self.forwards);
+        for admitted in self.reconnect.take_due(self.core.now.elapsed) {
+            self.dispatch(admitted);
+        }
         self.handovers.tick(&mut self.core);
         self.hints.deliver_all(&mut self.core);
         self.run_ready();
@@ -541,12 +556,14 @@ impl Shard {
         let fast = self.puts.fast.len() + self.gets.fast.len() + self.forwards.fast.len();
         let requests = each_list!(self.len()).into_iter().sum::<usize>()
             + self.router.len()
+            + self.reconnect.len()
             + self.batches.len()
             + transactions;
         let bytes = self.puts.fast.bytes()
             + self.gets.fast.bytes()
             + self.forwards.fast.bytes()
             + self.router.bytes()
+            + self.reconnect.bytes()
             + their_bytes;
         (fast + requests, bytes + each_list!(self.bytes()).into_iter().sum::<u64>())
     }

@@ -16,6 +16,7 @@ mod fast_path;
 mod handover;
 mod other_zone;
 mod preference;
+pub(super) mod reconnect;
 mod router;
 pub(super) mod wait_rules;
 

@@ -96,6 +96,7 @@ impl Core {
     pub(in crate::shard) fn mint(&mut self, slot: Slot) -> Dot {
         let dot = self.next_dot(slot);
         self.counters.increment(slot);
+        self.recent_dots.note(slot, dot);
         // The dot may never reach the local clock, for example if the write is kept as hints.
         self.counters.mark_possible_gap(slot);
         dot

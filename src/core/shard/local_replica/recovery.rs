@@ -67,14 +67,19 @@ impl Core {
             || self.is_unsettled(slot, scope)
     }
 
-    /// Starts recovery if the store or another member says that data is missing. This happens at
-    /// most once in a process.
+    /// Starts recovery if the store or another member says that data is missing, unless this process
+    /// has done so before.
     pub(in crate::shard) fn start_recovery_if_needed(&mut self) {
-        let Some(view) = self.view.clone() else { return };
-        let lost_data = self.store.recovering() || view.rolled_back;
-        if self.recovery.begun || !lost_data {
-            return;
+        let lost_data =
+            self.store.recovering() || self.view.as_ref().is_some_and(|it| it.rolled_back);
+        if lost_data && !self.recovery.begun {
+            self.start_recovery();
         }
+    }
+
+    /// Makes all slots catch up.
+    pub(in crate::shard) fn start_recovery(&mut self) {
+        let Some(view) = self.view.clone() else { return };
         self.recovery.begun = true;
         self.store
             .occupied()

@@ -67,7 +67,7 @@ use crate::wire::{
 };
 
 use dedup_cache::DedupCache;
-use plan::{Plan, plan_put};
+use plan::{Plan, is_blind_delete, plan_put};
 use reconfiguration::retry_replicas;
 use resend::resend_to_late;
 use retries::RetryLookup;
@@ -201,6 +201,19 @@ impl PutRequest {
             || self.ack_states.iter().any(|(member, state)| is_asked(state) && counts(member))
             || self.acks.is_sloppy() && self.pending_hints.iter().any(hint_counts)
     }
+
+    /// Whether the write is a delete without a context, for which a fallback has answered before a
+    /// replica that is not late. Only that replica can name the values that the delete has missed.
+    fn delete_awaits_replica(&self, core: &Core) -> bool {
+        let is_awaited = |(member, state): (&MemberNumber, &AckState)| {
+            *state == AckState::Pending && self.is_in_scope(core, *member)
+        };
+        self.overwrites
+            && self.delta.deleted.is_some()
+            && self.acks.replicas() < self.acks.needed()
+            && self.ack_states.iter().any(is_awaited)
+            && holds(Rule::NoBlindRemoval)
+    }
 }
 
 impl Puts {
@@ -210,9 +223,10 @@ impl Puts {
         core: &mut Core,
         hints: &mut Hints,
         reply_to: ReplyTo,
-        write: Write,
+        mut write: Write,
         earlier: Option<Delta<Value>>,
     ) {
+        let is_blind = is_blind_delete(core, hints, &write.put);
         let put = &write.put;
         let token = Token::of(&put.key);
         let slot = token.slot();
@@ -227,8 +241,22 @@ impl Puts {
         // The earlier attempt may carry an actor that has been fenced since. No node accepts such a
         // delta unless it has it already, so the retry gets a new dot instead.
         let earlier = earlier.filter(taken);
+        // Without a replica such a delete cannot be strict, so an available one is short instead.
+        let goes_on_alone = is_blind && !replica && write.options.available;
+        write.put.strict |= is_blind && !goes_on_alone;
         match plan_put(core, hints, &write, earlier) {
-            Ok(plan) => self.execute(core, hints, reply_to, write, plan),
+            Ok(_) if is_blind && !replica && !goes_on_alone => {
+                core.refuse(
+                    reply_to,
+                    token,
+                    FailureReason::NoReplicaReachable { level: write.put.level },
+                );
+            }
+            Ok(plan) => {
+                let plan = Plan { fell_short: plan.fell_short || goes_on_alone, ..plan };
+                self.execute(core, hints, reply_to, write, plan);
+            }
+            Err(failure) if is_blind => core.refuse(reply_to, token, failure.without_fallbacks()),
             Err(failure) => core.refuse(reply_to, token, failure),
         }
     }
@@ -439,6 +467,17 @@ impl Puts {
         self.advance(core, id, put);
     }
 
+    /// Ends the writes on the slow path as unknown, and forgets earlier ones, so that none of their dots
+    /// is sent again.
+    pub(super) fn abandon_all(&mut self, core: &mut Core) {
+        self.dedup_cache = DedupCache::default();
+        for id in self.waiting.ids(|_| true) {
+            if let Some(put) = self.waiting.take(id) {
+                self.finish(core, id, put, Outcome::Unknown);
+            }
+        }
+    }
+
     /// Handles a replica's acknowledgement. `uncovered` holds the values that it reports for an
     /// overwrite, or its clock for a serial operation.
     pub(super) fn on_stored(
@@ -557,7 +596,7 @@ impl Puts {
     fn advance(&mut self, core: &mut Core, id: u64, mut put: PutRequest) {
         let is_short = !put.acks.is_met() && put.goes_on_short(core);
         put.fell_short |= is_short;
-        let has_enough = put.acks.is_met() || is_short;
+        let has_enough = put.acks.is_met() && !put.delete_awaits_replica(core) || is_short;
         // Other zones cannot help a local write, unless any disk will do.
         let waits_for_zone = put.options.local && !put.options.available;
         // The second write waits for the full quorum, so that it covers everything that the quorum

@@ -7,6 +7,7 @@ use super::value_bytes;
 use crate::causality::{Delta, Dot, DotSet, Value};
 use crate::key::VALUE_BYTES_MAX;
 use crate::ring::{Token, View};
+use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
 use crate::shard::quorum::zones::{is_in_scope, replicas_in_scope, replicas_needed};
@@ -72,6 +73,24 @@ pub(super) fn plan_put(
     // No replica of the zone has taken this write, so the next local read will not find it there.
     let fell_short = !replica && options.local && options.available;
     Ok(Plan { token, needed, seen, earlier, fell_short, batch: None })
+}
+
+/// Whether a sloppy write is a delete without a context, for which this node has no value or an old
+/// copy. Only the other replicas can tell what it must remove, so a fallback's hint is of no use.
+pub(super) fn is_blind_delete(core: &Core, hints: &Hints, put: &Put) -> bool {
+    if put.value.is_some()
+        || put.basis != Basis::Overwrite
+        || put.strict
+        || !holds(Rule::NoBlindRemoval)
+    {
+        return false;
+    }
+    let slot = Token::of(&put.key).slot();
+    let finds_nothing = match core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
+        true => core.local_entry(slot, &put.key).values().is_empty(),
+        false => hints.joined(core, &put.key).values.is_empty(),
+    };
+    finds_nothing || core.is_reconnecting()
 }
 
 /// Returns how many nodes must acknowledge the write, or a failure if too few are reachable.

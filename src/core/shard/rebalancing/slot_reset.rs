@@ -49,27 +49,28 @@ pub(in crate::shard) struct Replay {
     values: Vec<KeyValues>,
 }
 
-/// The values of a slot whose pointers are wanted, by key, without those of retired actors.
+/// The values of a slot that are wanted, by key.
 fn values_of(
     core: &Core,
     slot: Slot,
-    retired: &[Actor],
-    wanted: impl Fn(ValuePointer) -> bool,
+    wanted: impl Fn(Dot, ValuePointer) -> bool,
 ) -> Vec<KeyValues> {
     let of_key = |((_, key), entry): ((Token, Key), Entry<ValuePointer>)| {
         let mut values = entry.values().to_vec();
-        values.retain(|(dot, pointer)| wanted(*pointer) && !retired.contains(&dot.actor));
+        values.retain(|(dot, pointer)| wanted(*dot, *pointer));
         (!values.is_empty()).then_some((slot, key, values))
     };
     core.store.walk(slot, None).filter_map(of_key).collect()
 }
 
-/// The renewals of a slot as deltas, except those in which the renewal or its value belongs to a
-/// retired actor.
-fn renewals_of(core: &Core, slot: Slot, retired: &[Actor]) -> Vec<(Key, Delta<Value>)> {
-    let is_left = |(dot, renewal): &&(Dot, Renewal)| {
-        !retired.contains(&dot.actor) && !retired.contains(&renewal.value.actor)
-    };
+/// The renewals of a slot as deltas, except those in which the renewal or its value is left out.
+fn renewals_of(
+    core: &Core,
+    slot: Slot,
+    is_left_out: impl Fn(Dot) -> bool,
+) -> Vec<(Key, Delta<Value>)> {
+    let is_left =
+        |(dot, renewal): &&(Dot, Renewal)| !is_left_out(*dot) && !is_left_out(renewal.value);
     let of_key = |((_, key), entry): ((Token, Key), Entry<ValuePointer>)| {
         let left: Renewals = entry.renewals().all().iter().filter(is_left).cloned().collect();
         (!left.is_empty()).then(|| (key, Delta::renew(left)))
@@ -128,13 +129,13 @@ impl Shard {
         }
         // Deletes leave no value in the log, so they come from the recently coordinated writes.
         let mut written = self.puts.dedup_cache.writes_in(&slots, self.core.store.retired());
+        let is_listed = |dot: Dot| listed.contains(&dot.actor);
         // The index does not tell which renewals are new. Old ones do no harm: they are like late
         // deltas.
-        written.extend(slots.iter().flat_map(|slot| renewals_of(&self.core, *slot, listed)));
+        written.extend(slots.iter().flat_map(|slot| renewals_of(&self.core, *slot, is_listed)));
         // Perhaps no other replica has the values that arrived since this process began.
-        let new = |pointer| self.core.store.is_new(pointer);
-        let values =
-            slots.iter().flat_map(|slot| values_of(&self.core, *slot, listed, new)).collect();
+        let new = |dot, pointer| self.core.store.is_new(pointer) && !is_listed(dot);
+        let values = slots.iter().flat_map(|slot| values_of(&self.core, *slot, new)).collect();
         for slot in slots {
             self.anti_entropy.reset_slot(&mut self.core, &mut self.gets, slot);
         }
@@ -220,12 +221,52 @@ impl Shard {
     /// claims nothing else. Unreadable values and those of retired actors are left out. Returns the
     /// bytes of the values that are read again.
     pub(in crate::shard) fn rebuild(&mut self, slot: Slot, view: &View) -> u64 {
-        let values = values_of(&self.core, slot, view.ring.dead.actors(), |_| true);
+        self.rebuild_without(slot, |dot| view.ring.dead.contains(dot.actor))
+    }
+
+    fn rebuild_without(&mut self, slot: Slot, is_left_out: impl Fn(Dot) -> bool) -> u64 {
+        let values = values_of(&self.core, slot, |dot, _| !is_left_out(dot));
         let pointers = values.iter().flat_map(|(_, _, values)| values);
         let bytes = pointers.map(|(_, pointer)| u64::from(pointer.len)).sum();
-        let written = renewals_of(&self.core, slot, view.ring.dead.actors());
+        let written = renewals_of(&self.core, slot, is_left_out);
         self.anti_entropy.reset_slot(&mut self.core, &mut self.gets, slot);
         self.replay(Replay { written, values });
         bytes
+    }
+
+    /// Discards the writes that this shard may have made between a rollback of its memory and the
+    /// report of it. Other nodes may know their dots as other writes. Those from before the snapshot
+    /// come back from the other replicas.
+    pub(in crate::shard) fn discard_recent_dots(&mut self, view: &View) {
+        let mut recent = self.core.recent_dots.take();
+        recent.retain(|(slot, _)| view.ring.replica_set(*slot) != [view.me]);
+        let is_recent = |slot: Slot, dot: Dot| {
+            let at = recent.partition_point(|first| *first <= (slot, dot));
+            recent[..at].last().is_some_and(|(of, first)| *of == slot && first.actor == dot.actor)
+        };
+        self.puts.abandon_all(&mut self.core);
+        let hints = self
+            .core
+            .store
+            .hints()
+            .filter(|(_, hint)| hint.delta.dots().any(|dot| is_recent(hint.slot, dot)));
+        for hint in Vec::from_iter(hints.map(|(id, _)| id)) {
+            self.hints.give_up(&mut self.core, hint);
+        }
+        let slots =
+            BTreeSet::from_iter(recent.iter().map(|(slot, _)| *slot).filter(|it| view.takes(*it)));
+        if !slots.is_empty() {
+            log::warn!(
+                "shard {}: the last writes before the rollback was noticed are discarded in {} slots, unless other \
+                 replicas have them",
+                self.core.config.shard,
+                slots.len()
+            );
+        }
+        for slot in slots {
+            self.rebuild_without(slot, |dot| {
+                is_recent(slot, dot) || view.ring.dead.contains(dot.actor)
+            });
+        }
     }
 }

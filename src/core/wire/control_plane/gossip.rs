@@ -545,12 +545,25 @@ pub struct Heartbeat {
     /// In an answer, whether the sender has yet to compare its clock with others after its start.
     #[serde(rename = "u", default, skip_serializing_if = "std::ops::Not::not")]
     pub clock_unchecked: bool,
+    /// In the answer to a probe that is out of order, the receiver's latest probe. Earlier releases do
+    /// not answer such a probe.
+    #[serde(rename = "q", default, skip_serializing_if = "Option::is_none")]
+    pub latest_probe: Option<LatestProbe>,
     /// The sender's most severe notices. Earlier releases do not send them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<NoticeCode>,
     /// Piggybacked rumours.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub news: Vec<News>,
+}
+
+/// The probe with the highest sequence number that has arrived from a process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LatestProbe {
+    /// The run ID of that process.
+    pub run_id: u64,
+    /// The probe's sequence number.
+    pub seq: u64,
 }
 
 /// A SWIM indirect probe, or its answer: a relay probes a member on behalf of another.

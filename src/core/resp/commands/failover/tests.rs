@@ -300,6 +300,7 @@ fn nothing_is_published_while_members_may_be_of_an_older_release() {
         ring: Arc::new(ring),
         renamed_ring: None,
         rolled_back: false,
+        memory_rollbacks: 0,
         is_avoided: false,
         late: Vec::new(),
         peers: Default::default(),

@@ -300,6 +300,7 @@ impl Puts {
         let (slot, dot, overwrites) = (token.slot(), plan.dot, plan.overwrites);
         // Unlike `mint`, this marks no possible gap, because the clock gets the dot at once.
         core.counters.increment(slot);
+        core.recent_dots.note(slot, dot);
         assert_eq!(core.minted(slot), dot.counter);
         let id = core.ids.draw();
         let write = PlainWrite::of(put.value.is_some(), put.ttl);
@@ -341,13 +342,18 @@ impl Puts {
             }
         }
         core.metrics.puts += 1;
+        // See `plan::is_blind_delete`.
+        let is_blind = put.value.is_none()
+            && overwrites
+            && (plan.found.value.is_none() || core.is_reconnecting())
+            && holds(Rule::NoBlindRemoval);
         let fast = FastPut {
             reply_to,
             token,
             dot,
             operation: put.operation,
             level: put.level,
-            strict: put.strict,
+            strict: put.strict || is_blind,
             options: plan.options,
             overwrites,
             is_delete: put.value.is_none(),

@@ -337,6 +337,7 @@ impl Cluster {
             ring: self.behind.get(&node).unwrap_or(&self.ring).clone(),
             renamed_ring: None,
             rolled_back: false,
+            memory_rollbacks: 0,
             is_avoided: false,
             late: Vec::new(),
             peers: others.map(peer).collect(),

@@ -57,6 +57,7 @@ impl Input {
             }
             Event::LaneLost(member) => Input::LaneLost(member.0),
             Event::Synced(upto) => Input::Synced(*upto),
+            Event::Woken(_) => unreachable!("no history pauses a node"),
             Event::Tick => Input::Tick,
             Event::Refuse(actors) => Input::Refuse(actors.iter().map(|a| a.bits()).collect()),
             Event::Appended(_)

@@ -1,0 +1,139 @@
+//! Holds requests back while this node's connections come back, after a pause or an outage.
+//!
+//! The lanes reopen one by one. In between, the node would take replicas that work for down, and
+//! serve from its old copy with the help of the first fallback that it reaches. So for a few seconds
+//! a request waits until its level of replicas is up, as the clients of a restarted node do.
+//!
+//! Invariant: a request that is held back has had no effect, and keeps its order with the others for
+//! its key. Not here: requests that have already begun (`commands::survey`, `put`).
+
+use std::time::Duration;
+
+use super::handover::PEERS_TIMEOUT;
+use crate::causality::DotSet;
+use crate::ring::{Scope, Token, View};
+use crate::rules::{Rule, holds};
+use crate::shard::core::Core;
+use crate::shard::in_flight::typed::timeout_ms;
+use crate::shard::quorum::zones::{replicas_in_scope, replicas_needed};
+use crate::shard::replies::{Head, ReplyTo};
+use crate::wire::{FailureReason, Request};
+
+/// The interval at which the requests that are held back are looked at again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A request that has passed admission control.
+#[derive(Debug)]
+pub(in crate::shard) struct Admitted {
+    pub(in crate::shard) reply_to: ReplyTo,
+    /// The header of its frame, with the token of its key.
+    pub(in crate::shard) head: Head,
+    pub(in crate::shard) request: Request,
+    /// The scope in which its coordinator is chosen.
+    pub(in crate::shard) scope: Scope,
+    /// The dots that the answer to a read must cover.
+    pub(in crate::shard) floor: DotSet,
+    pub(in crate::shard) arrived: Duration,
+}
+
+/// The requests that wait for connections.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct Reconnect {
+    held: Vec<Admitted>,
+    held_keys: foldhash::HashSet<Token>,
+    held_bytes: u64,
+    next_retry: Duration,
+}
+
+impl Reconnect {
+    /// Begins the time in which members that seem down may just not be connected yet.
+    pub(in crate::shard) fn begin(core: &mut Core) {
+        if holds(Rule::AwaitReplicas) {
+            core.reconnects_until = core.now.elapsed + PEERS_TIMEOUT * core.config.timeout_factor;
+        }
+    }
+
+    /// Begins that time when the first member comes up, and ends it when the last one has.
+    pub(in crate::shard) fn on_view(core: &mut Core, view: &View, before: &View) {
+        let is_whole = |view: &View| view.ring.members.iter().all(|it| view.is_up(it.number));
+        if is_whole(view) && !is_whole(before) {
+            core.reconnects_until = Duration::ZERO;
+        } else if !is_whole(view) && view.reaches_a_peer() && !before.reaches_a_peer() {
+            Reconnect::begin(core);
+        }
+    }
+
+    /// How many requests are held back.
+    #[inline]
+    pub(in crate::shard) fn len(&self) -> usize {
+        self.held.len()
+    }
+
+    /// The bytes of those requests.
+    pub(in crate::shard) fn bytes(&self) -> u64 {
+        self.held_bytes
+    }
+
+    /// When [`Reconnect::take_due`] has requests.
+    pub(in crate::shard) fn next_deadline(&self) -> Option<Duration> {
+        (!self.held.is_empty()).then_some(self.next_retry)
+    }
+
+    /// Takes the requests that must go through [`Reconnect::pass`] again.
+    pub(in crate::shard) fn take_due(&mut self, now: Duration) -> Vec<Admitted> {
+        if self.next_deadline().is_some_and(|due| due <= now) {
+            std::mem::take(self).held
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Holds a request back or refuses it, or returns it with the rest of its timeout.
+    pub(in crate::shard) fn pass(
+        &mut self,
+        core: &mut Core,
+        mut admitted: Admitted,
+    ) -> Option<Admitted> {
+        let now = core.now.elapsed;
+        let token = admitted.head.token;
+        let may_wait = (core.is_reconnecting() || !self.held.is_empty() || now > admitted.arrived)
+            && matches!(admitted.reply_to, ReplyTo::Client(_))
+            && admitted.request.wait_ms().is_none();
+        let Some(keyed) = admitted.request.keyed().filter(|_| may_wait) else {
+            return Some(admitted);
+        };
+        let timeout = core.config.timeout(keyed.timeout_ms);
+        let deadline = admitted.arrived + timeout;
+        // Its client has given up, and may have written the key again.
+        if now >= deadline {
+            core.refuse(
+                admitted.reply_to,
+                token,
+                FailureReason::NoReplicaReachable { level: keyed.level },
+            );
+            return None;
+        }
+        let view = core.view.as_ref().expect("admitted only with a ring");
+        let up = replicas_in_scope(view, token.slot(), keyed.options).filter(|it| view.is_up(*it));
+        let needed = replicas_needed(view, token.slot(), keyed.level, keyed.options).unwrap_or(0);
+        // The last part of the timeout is left for what can be done without the replicas.
+        let must_wait = core.is_reconnecting()
+            && up.count() < needed
+            && !keyed.options.available
+            && now + timeout / core.config.hedge_divisor < deadline;
+        if must_wait || self.held_keys.contains(&token) {
+            if self.held.is_empty() {
+                self.next_retry = now + RETRY_INTERVAL;
+            }
+            self.held_keys.insert(token);
+            self.held_bytes += admitted.request.spec().bytes as u64;
+            self.held.push(admitted);
+            return None;
+        }
+        if now > admitted.arrived {
+            let hop = admitted.request.hop_mut().expect("a request about a key");
+            *hop.timeout_ms = timeout_ms(now, deadline);
+        }
+        Some(admitted)
+    }
+}
