@@ -201,6 +201,17 @@ pub async fn connect(addr: SocketAddr, limit: Duration) -> io::Result<TcpStream>
     Ok(stream)
 }
 
+/// The time since the machine was booted. Unlike an `Instant`, it goes on while the machine is suspended.
+pub(crate) fn since_boot() -> Duration {
+    use nix::time::ClockId;
+    #[cfg(target_os = "linux")]
+    let clock = ClockId::CLOCK_BOOTTIME;
+    #[cfg(not(target_os = "linux"))]
+    let clock = ClockId::CLOCK_MONOTONIC;
+    // Through the C library, like the wall clock, so that a tool which fakes the time reaches both.
+    clock.now().expect("the system has this clock").into()
+}
+
 /// The TCP keepalive settings of a connection, and its limit on unacknowledged data.
 struct Keepalive {
     /// The idle time before the first probe.

@@ -7,11 +7,9 @@
 
 use std::time::{Duration, Instant};
 
-use rustix::time::{ClockId, clock_gettime};
-
 /// The time since the machine was booted, including the time for which it was suspended.
 pub(crate) fn now() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::Boottime)).expect("the machine has been booted")
+    crate::rt::since_boot()
 }
 
 /// One moment on both clocks.

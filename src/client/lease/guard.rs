@@ -9,7 +9,7 @@ use async_channel::{Receiver, Sender};
 use futures_lite::FutureExt;
 use thiserror::Error;
 
-use super::{Lease, LeaseGrant, LeaseRenewal, Term};
+use super::{Lease, LeaseGrant, LeaseRenewal, Suspends, Term};
 use crate::client::backoff::Backoff;
 use crate::client::{ClientError, RequestError};
 use crate::key::Key;
@@ -23,6 +23,8 @@ const RENEWAL_DIVISOR: u32 = 3;
 const ATTEMPT_DIVISOR: u32 = 4;
 /// An attempt with less time than this would fail on a slow disk, however often it is made.
 const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_millis(500);
+/// Timers stand still while the machine is suspended, so the validity is checked at this interval.
+const SUSPEND_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A lease that is renewed in the background, about three times in each TTL. Failed renewals are
 /// retried, also at other endpoints, for as long as the lease is valid.
@@ -30,9 +32,8 @@ const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 /// Dropping the guard releases the lease in the background. A program that is about to exit should
 /// await [`LeaseGuard::release`], or else the lease stays until its TTL ends.
 ///
-/// The validity is measured by [`Instant`], which on some systems stands still while the machine is
-/// suspended. Only the fencing number protects against that, and against a pause between a check
-/// and the action that relies on it.
+/// The time for which the machine is suspended counts against the validity. Only the fencing number
+/// protects against a pause between a check and the action that relies on it.
 #[derive(Debug)]
 #[must_use = "the lease is released when the guard is dropped"]
 pub struct LeaseGuard<E = ClientError> {
@@ -81,13 +82,17 @@ struct Validity(Mutex<State>);
 #[derive(Debug)]
 struct State {
     until: Instant,
+    suspends: Suspends,
     /// What the loss is, or would be if the validity passed now.
     loss: LeaseLoss,
 }
 
 impl Validity {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no thread panics while holding this lock")
+        let mut state = self.0.lock().expect("no thread panics while holding this lock");
+        let until = state.until;
+        state.until = state.suspends.subtract_from(until);
+        state
     }
 
     /// The clock is read under the lock, so that no renewal can follow an answer of zero.
@@ -119,7 +124,8 @@ impl<E: From<RequestError>> LeaseGuard<E> {
     pub(super) fn start(lease: Lease<E>, term: Term, grant: LeaseGrant) -> Self {
         let LeaseGrant { fence, valid_until: until } = grant;
         let loss = LeaseLoss::NotRenewed { last_error: None };
-        let validity = Arc::new(Validity(Mutex::new(State { until, loss })));
+        let validity =
+            Arc::new(Validity(Mutex::new(State { until, suspends: Suspends::from_now(), loss })));
         let (renewing, until_lost) = async_channel::bounded::<()>(1);
         let (is_released, released) = async_channel::bounded(1);
         let (own, shared) = (lease.with_error_type::<RequestError>(), Arc::clone(&validity));
@@ -183,7 +189,11 @@ async fn renew_until_lost(lease: &Lease<RequestError>, fence: u64, term: Term, v
     let due_before_end = term.reliable - term.reliable / RENEWAL_DIVISOR;
     let mut backoff = Backoff::new();
     loop {
-        rt::sleep(valid.time_left().saturating_sub(due_before_end)).await;
+        while let Some(pause) =
+            valid.time_left().checked_sub(due_before_end).filter(|it| !it.is_zero())
+        {
+            rt::sleep(pause.min(SUSPEND_CHECK_INTERVAL)).await;
+        }
         let time_left = valid.time_left();
         if time_left.is_zero() {
             return;

@@ -98,6 +98,29 @@ struct LeaseAnswer {
     sent_at: Instant,
 }
 
+/// Measures for how long the machine is suspended. An [`Instant`] stands still meanwhile, but a lease
+/// goes on running out.
+#[derive(Debug)]
+struct Suspends {
+    instant: Instant,
+    since_boot: Duration,
+}
+
+impl Suspends {
+    fn from_now() -> Self {
+        // In this order here and the opposite one below, a pause between two readings is no suspend.
+        Suspends { instant: Instant::now(), since_boot: rt::since_boot() }
+    }
+
+    /// Moves a time back by the suspends since the last call.
+    fn subtract_from(&mut self, time: Instant) -> Instant {
+        let passed = rt::since_boot().saturating_sub(self.since_boot);
+        let suspended = passed.saturating_sub(self.instant.elapsed());
+        self.since_boot += suspended;
+        time.checked_sub(suspended).unwrap_or(self.instant)
+    }
+}
+
 /// A TTL that is valid, with the part of it for which a holder may rely on its lease.
 #[derive(Debug, Clone, Copy)]
 struct Term {
@@ -194,10 +217,12 @@ impl<E: From<RequestError>> Lease<E> {
         timeout: Duration,
     ) -> Result<LeaseAnswer, RequestError> {
         let command = Command::Lease(command.clone());
-        let (writes, sent_at) = (command.writes(), Instant::now());
+        let writes = command.writes();
+        let mut suspends = Suspends::from_now();
+        let sent_at = Instant::now();
         match Serial::new(&self.key, millis(timeout)).run(&self.client, [command]).await? {
             [CommandResult::Lease { is_done, lease }] => {
-                Ok(LeaseAnswer { is_done, lease, sent_at })
+                Ok(LeaseAnswer { is_done, lease, sent_at: suspends.subtract_from(sent_at) })
             }
             _ => Err(unfitting(writes)),
         }

@@ -1,7 +1,8 @@
 //! The node's clock, from which all deadlines are set and judged.
 //!
 //! The wall time is that of the system while it is close to the time on which the members agree.
-//! Otherwise it is the agreed time, which advances with the monotonic clock.
+//! Otherwise it is the agreed time, which advances with the monotonic clock. That clock includes the
+//! time for which the machine was suspended, so a suspend is not taken for a jump of the wall clock.
 //!
 //! Invariant: each reading is checked, so a jump of the system clock has no effect even before the
 //! control thread notices it. Not here: how the time is agreed (`control`).
@@ -9,9 +10,10 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use crate::control::CLOCK_TOLERANCE_MS;
+use crate::rt;
 use crate::shard::event::Now;
 
 /// The origin before the members' time is known.
@@ -21,7 +23,8 @@ const UNKNOWN: i64 = i64::MIN;
 /// state.
 #[derive(Debug, Clone)]
 pub(in crate::server) struct Clock {
-    start: Instant,
+    /// The time since the boot at the start.
+    start: Duration,
     /// The agreed time at `start`, in milliseconds since 1970.
     origin_ms: Arc<AtomicI64>,
     /// The two ends of a channel that is closed once the origin is known.
@@ -33,14 +36,17 @@ impl Clock {
     pub(in crate::server) fn start() -> Self {
         let (unchecked, checked) = async_channel::bounded(1);
         let origin_ms = Arc::new(AtomicI64::new(UNKNOWN));
-        Clock { start: Instant::now(), origin_ms, unchecked, checked }
+        Clock { start: rt::since_boot(), origin_ms, unchecked, checked }
     }
 
     /// The time with the uncorrected system clock, which members compare.
     pub(in crate::server) fn system(&self) -> Now {
         let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         // In a heartbeat, 0 means that there is no clock.
-        Now { elapsed: self.start.elapsed(), wall_ms: (wall.as_millis() as u64).max(1) }
+        Now {
+            elapsed: rt::since_boot().saturating_sub(self.start),
+            wall_ms: (wall.as_millis() as u64).max(1),
+        }
     }
 
     pub(in crate::server) fn now(&self) -> Now {
