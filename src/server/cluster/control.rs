@@ -1,12 +1,8 @@
 //! The control thread: it feeds the control machine with datagrams, time and events, and applies
 //! its effects.
 //!
-//! The machine has its own thread because it writes decisions to the disk and waits for the fsync.
-//! A slow disk may delay this node's heartbeats, but never those of another node in the process,
-//! and never the data plane.
-//!
-//! Invariant: state that the machine asks to persist is durable before the machine continues. Not
-//! here: the machine's decisions (`control`).
+//! Invariant: this thread waits for no disk and no full socket, because it answers the heartbeats. Not
+//! here: the machine's decisions (`control`), and saving them (`control_disk`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -16,6 +12,7 @@ use std::time::Duration;
 
 use futures_lite::FutureExt;
 
+use super::control_disk::ControlDisk;
 use super::control_links::ControlLinks;
 use super::datagrams::{Datagrams, Packet};
 use super::dial::Dialler;
@@ -25,7 +22,6 @@ use crate::resp::Topology;
 use crate::ring::{MemberNumber, Roster, View};
 use crate::rt;
 use crate::server::actor_gc::fence_on_all_shards;
-use crate::server::data::data_directory::DataDirectory;
 use crate::server::data::growth::LogGrowth;
 use crate::server::network::lanes::lane_count;
 use crate::server::network::listen::canonical;
@@ -36,7 +32,6 @@ use crate::server::queues::inbox::{Completion, Mailbox, frame_of};
 use crate::server::requests::validation::ControlRequest;
 use crate::server::state::context::NodeContext;
 use crate::shard::event::Origin;
-use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::{
     Answer, ChangePlan, ChangeSet, ClusterAnswer, ClusterRequest, FailureReason, LaneCheck,
     LogStats, PolicyList, Question, Response,
@@ -58,9 +53,13 @@ enum Input {
     Time,
     Datagram(io::Result<Packet>),
     Event(ControlEvent),
+    /// The outcome of a save.
+    Saved(Event),
     Message(ReceivedMessage),
     Ask(Box<PendingQuestion>),
-    Stop { orderly: bool },
+    Stop {
+        orderly: bool,
+    },
 }
 
 /// The control machine and its connections.
@@ -68,7 +67,7 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) control: Control,
     pub(in crate::server) inbox: ControlInbox,
     pub(in crate::server) datagrams: Datagrams,
-    pub(in crate::server) directory: Arc<DataDirectory>,
+    pub(in crate::server) disk: ControlDisk,
     pub(in crate::server) context: Arc<NodeContext>,
     pub(in crate::server) dialler: Dialler,
     /// The TCP connections to the control machines of other nodes.
@@ -154,7 +153,7 @@ impl ControlLoop {
         rt::block_on(async {
             let mut positions = Vec::new();
             self.control.set_secrecy(self.datagrams.secrecy());
-            self.step(Event::Tick).await;
+            self.step(Event::Tick);
             let mut was_datagram = false;
             let mut overtaken = 0;
             loop {
@@ -172,20 +171,24 @@ impl ControlLoop {
                     Input::Datagram(Ok(packet)) => {
                         let from = packet.from;
                         let auth_failures = &self.context.secrets.auth_failures;
-                        if let Some(bytes) = self.datagrams.open(packet, auth_failures).await {
+                        if let Some(bytes) = self.datagrams.open(packet, auth_failures) {
                             self.dialler.on_heard(from);
-                            self.step(Event::Datagram(from, bytes)).await;
+                            self.step(Event::Datagram(from, bytes));
                         }
                     }
                     // Such errors come from an earlier datagram to a port where no process listens,
                     // and are harmless.
                     Input::Datagram(Err(error)) => log::debug!("UDP: {error}"),
-                    Input::Event(event) => self.on_event(event).await,
-                    Input::Message((from, message)) => self.step(Event::Told(from, message)).await,
-                    Input::Ask(asked) => self.on_question(*asked).await,
+                    Input::Event(event) => self.on_event(event),
+                    Input::Saved(outcome) => {
+                        self.disk.on_outcome();
+                        self.step(outcome);
+                    }
+                    Input::Message((from, message)) => self.step(Event::Told(from, message)),
+                    Input::Ask(asked) => self.on_question(*asked),
                     Input::Stop { orderly } => {
                         if orderly {
-                            self.step(Event::Stop).await;
+                            self.step(Event::Stop);
                         }
                         return;
                     }
@@ -200,17 +203,18 @@ impl ControlLoop {
                     self.positions.iter().map(|at| at.load(Ordering::Acquire)).collect();
                 if now != positions {
                     positions.clone_from(&now);
-                    self.step(Event::LogPosition(now)).await;
+                    self.step(Event::LogPosition(now));
                 }
                 // The timer is checked after every input, so a steady stream of inputs cannot delay
                 // it.
                 if self.control.next_deadline() <= self.context.clock.now().elapsed {
-                    self.step(Event::Tick).await;
+                    self.step(Event::Tick);
                 }
-                self.check_reach().await;
+                self.check_reach();
                 self.publish_topology();
             }
         });
+        self.disk.finish();
     }
 
     /// Tells the drivers which nodes to name to Redis clients, if that may have changed.
@@ -262,13 +266,13 @@ impl ControlLoop {
 
     /// Tries TCP where datagrams get no answer, and passes on what the machine and the rest of the
     /// node must know about each other's reach.
-    async fn check_reach(&mut self) {
+    fn check_reach(&mut self) {
         let now = self.context.clock.now().elapsed;
         if now < self.next_reach_check {
             return;
         }
         self.next_reach_check = now + REACH_CHECK_INTERVAL;
-        self.datagrams.seek(self.control.silent()).await;
+        self.datagrams.seek(self.control.silent());
         self.control.set_dialled(self.datagrams.failures());
         self.datagrams.update_notices(&self.context.notices);
         self.context.is_unreached.store(self.control.is_unreached(), Ordering::Relaxed);
@@ -289,7 +293,9 @@ impl ControlLoop {
         }
         let log: LogStats = logs().sum();
         self.growth.record(now, log.bytes);
-        let free = free_bytes(self.directory.path());
+        // The next forecast uses this measurement.
+        drop(self.disk.measure());
+        let free = self.disk.usage().free_bytes;
         self.control.set_disk_full_in(free.and_then(|free| self.growth.time_until_full(free)));
     }
 
@@ -322,7 +328,11 @@ impl ControlLoop {
                 Err(_) => Input::Stop { orderly: false },
             }
         };
+        let saved = async { Input::Saved(self.disk.next_outcome().await) };
         let ask = async {
+            if let Some(delay) = self.disk.delay_of_questions(self.context.clock.now().elapsed) {
+                rt::sleep(delay).await;
+            }
             match self.inbox.questions.recv().await {
                 Ok(asked) => Input::Ask(Box::new(asked)),
                 Err(_) => Input::Stop { orderly: false },
@@ -330,11 +340,11 @@ impl ControlLoop {
         };
         // The timer is checked after every input, so it can come last. If it came first, a node whose
         // ticks take longer than their interval would read nothing.
-        let work = take_turns(datagram, event.or(message), was_datagram);
+        let work = take_turns(datagram, saved.or(event).or(message), was_datagram);
         work_or_question(work, ask, overtaken).or(time).await
     }
 
-    async fn on_event(&mut self, event: ControlEvent) {
+    fn on_event(&mut self, event: ControlEvent) {
         match event {
             ControlEvent::LaneOpened { member, number, shards } => {
                 let count = lane_count(self.context.shards, shards);
@@ -344,19 +354,19 @@ impl ControlLoop {
                 // Each slot travels in one particular lane, so the member is usable only with all
                 // of them.
                 if lanes.all_open() {
-                    self.step(Event::Lane(member, true)).await;
+                    self.step(Event::Lane(member, true));
                 }
             }
             ControlEvent::LaneLost { member, number } => {
                 let Some(lanes) = self.lanes.get_mut(&member) else { return };
                 let were_all_open = lanes.all_open();
                 if lanes.open.remove(&number) && were_all_open {
-                    self.step(Event::Lane(member, false)).await;
+                    self.step(Event::Lane(member, false));
                 }
             }
-            ControlEvent::LaneChecked(member) => self.step(Event::LaneChecked(member)).await,
-            ControlEvent::DiskWasSlow => self.step(Event::DiskWasSlow).await,
-            ControlEvent::Stalled(cause) => self.step(Event::Stalled(cause)).await,
+            ControlEvent::LaneChecked(member) => self.step(Event::LaneChecked(member)),
+            ControlEvent::DiskWasSlow => self.step(Event::DiskWasSlow),
+            ControlEvent::Stalled(cause) => self.step(Event::Stalled(cause)),
             ControlEvent::ControlLinkOpened { from, protocol, stream } => {
                 self.control_links.opened(&self.context, from, protocol, stream);
             }
@@ -366,27 +376,21 @@ impl ControlLoop {
                 self.datagrams.close_links();
                 self.control_links.close();
                 self.dialler.redial(&self.context);
-                self.step(Event::Advertised(addr)).await;
+                self.step(Event::Advertised(addr));
             }
-            ControlEvent::SeedResolved(seed, addrs) => {
-                self.step(Event::Resolved(seed, addrs)).await
-            }
+            ControlEvent::SeedResolved(seed, addrs) => self.step(Event::Resolved(seed, addrs)),
             ControlEvent::TransitionReported(shard, report) => {
-                self.step(Event::Reported(shard, report)).await
+                self.step(Event::Reported(shard, report))
             }
-            ControlEvent::ActorsSeen(shard, actors) => self.step(Event::Seen(shard, actors)).await,
-            ControlEvent::RetirementVotes(shard, votes) => {
-                self.step(Event::Refused(shard, votes)).await
-            }
-            ControlEvent::DiskStateChanged(shard, disk) => {
-                self.step(Event::Disk(shard, disk)).await
-            }
+            ControlEvent::ActorsSeen(shard, actors) => self.step(Event::Seen(shard, actors)),
+            ControlEvent::RetirementVotes(shard, votes) => self.step(Event::Refused(shard, votes)),
+            ControlEvent::DiskStateChanged(shard, disk) => self.step(Event::Disk(shard, disk)),
             ControlEvent::Stop { .. } => {}
         }
     }
 
     /// Steps the machine, applies its effects, and feeds it the events that result from them.
-    async fn step(&mut self, event: Event) {
+    fn step(&mut self, event: Event) {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
             let mut effects = Vec::new();
@@ -399,30 +403,19 @@ impl ControlLoop {
             // A client that hears of a change may rely on it at once, so the shards get their view first.
             effects.sort_by_key(|effect| matches!(effect, Effect::Answer(..)));
             for effect in effects {
-                self.apply_effect(effect, &mut events).await;
+                self.apply_effect(effect, &mut events);
             }
         }
     }
 
-    async fn apply_effect(&mut self, effect: Effect, events: &mut VecDeque<Event>) {
+    fn apply_effect(&mut self, effect: Effect, events: &mut VecDeque<Event>) {
         match effect {
-            Effect::Datagram(to, bytes) => self.datagrams.send(to, bytes).await,
+            Effect::Datagram(to, bytes) => self.datagrams.send(to, bytes),
             Effect::Tell { to, at, message } => {
                 self.control_links.send(&self.context, to, at, &message)
             }
             Effect::Persist(number, state) => {
-                // This blocks until the fsync is done, because a vote must be durable before it is
-                // sent.
-                events.push_back(match self.directory.save_control(&state) {
-                    Ok(()) => {
-                        self.context.set_id(state.id);
-                        if let Some(ring) = state.ring {
-                            self.context.set_ring(Arc::new(ring));
-                        }
-                        Event::Persisted(number)
-                    }
-                    Err(error) => Event::PersistFailed(number, error.to_string()),
-                });
+                self.disk.save(self.context.clock.now().elapsed, number, state);
             }
             Effect::Resolve(seed) => {
                 // DNS may take seconds, and heartbeats must not wait for it.
@@ -484,12 +477,12 @@ impl ControlLoop {
         }
     }
 
-    async fn on_question(&mut self, asked: PendingQuestion) {
+    fn on_question(&mut self, asked: PendingQuestion) {
         let PendingQuestion { origin, request, recovering } = asked;
         let question = match request {
             ControlRequest::Question(question) => question,
             ControlRequest::Cluster(request) => {
-                return self.on_cluster_request(origin, request).await;
+                return self.on_cluster_request(origin, request);
             }
         };
         if let Some(recovering) = recovering {
@@ -497,17 +490,22 @@ impl ControlLoop {
         }
         let answer = match question {
             Question::Change { basis, changes } => {
-                return self.change_ring(origin, Ask::Change { basis, changes }).await;
+                return self.change_ring(origin, Ask::Change { basis, changes });
             }
-            Question::Force { left } => return self.change_ring(origin, Ask::Force { left }).await,
+            Question::Force { left } => return self.change_ring(origin, Ask::Force { left }),
             Question::Plan { changes } => {
                 let respond = |plan: ChangePlan| Response::Answer(Answer::Plan(plan.info));
                 return self.plan(origin, &changes.into(), respond);
             }
             Question::Status => {
                 let mut status = self.control.status_part();
-                status.node_log.bytes = key_file_bytes(self.directory.path());
-                Some(Answer::Status(status))
+                let usage = self.disk.measure();
+                let context = Arc::clone(&self.context);
+                let answer = async move {
+                    status.node_log.bytes = usage.await.key_file_bytes;
+                    reply(&context, origin, Response::Answer(Answer::Status(status)));
+                };
+                return rt::spawn(answer).detach();
             }
             Question::Doctor => {
                 redis_notices::update(&self.context);
@@ -533,11 +531,11 @@ impl ControlLoop {
         self.reply(origin, answer.map_or_else(|| self.no_ring(), Response::Answer));
     }
 
-    async fn on_cluster_request(&mut self, origin: Origin, request: ClusterRequest) {
+    fn on_cluster_request(&mut self, origin: Origin, request: ClusterRequest) {
         match request {
-            ClusterRequest::Change(change) => self.change_ring(origin, Ask::Setting(change)).await,
+            ClusterRequest::Change(change) => self.change_ring(origin, Ask::Setting(change)),
             ClusterRequest::Apply { basis, set } => {
-                self.change_ring(origin, Ask::Apply { basis, set }).await;
+                self.change_ring(origin, Ask::Apply { basis, set });
             }
             ClusterRequest::Plan(set) => {
                 let respond = |plan| Response::ClusterAnswer(ClusterAnswer::Plan(Box::new(plan)));
@@ -590,9 +588,9 @@ impl ControlLoop {
     }
 
     /// Starts a ring change. The client is answered once the change is decided or refused.
-    async fn change_ring(&mut self, origin: Origin, change: Ask) {
+    fn change_ring(&mut self, origin: Origin, change: Ask) {
         let id = self.waiting.add(origin);
-        self.step(Event::Asked(id, change)).await;
+        self.step(Event::Asked(id, change));
     }
 
     /// Computes the plan of a change on another thread, and answers from there.

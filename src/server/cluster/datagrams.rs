@@ -11,8 +11,11 @@ use std::time::Instant;
 
 use futures_lite::FutureExt;
 use rand::RngExt;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::net::{SendFlags, sendto};
 
 use super::datagram_links::{Arrival, DatagramLinks};
+use super::hello_queue::HelloQueue;
 use crate::control::{Dialled, Notice, Secrecy, Severity};
 use crate::ring::NodeId;
 use crate::rt::UdpSocket;
@@ -46,6 +49,7 @@ pub(in crate::server) struct Datagrams {
     /// The secrets that the envelope uses.
     security: Option<Arc<NodeSecurity>>,
     links: DatagramLinks,
+    hellos: HelloQueue,
     arrived: async_channel::Receiver<Arrival>,
     /// The simulated cuts between the nodes of this process.
     cuts: Links,
@@ -80,6 +84,7 @@ impl Datagrams {
             links,
             arrived,
             cuts,
+            hellos: HelloQueue::default(),
             card: FounderInfo::anonymous(NodeId(rand::rng().random()), addr),
         }
     }
@@ -128,7 +133,7 @@ impl Datagrams {
     }
 
     /// Opens a packet, and returns its datagram if that is for the control machine.
-    pub(in crate::server) async fn open(
+    pub(in crate::server) fn open(
         &mut self,
         packet: Packet,
         auth_failures: &AuthFailureLog,
@@ -146,7 +151,7 @@ impl Datagrams {
         };
         match opened {
             Opened::Datagram(bytes) => return self.inspect(from, bytes),
-            Opened::Send(to, packets) => self.send_packets(to, packets).await,
+            Opened::Send(to, packets) => self.send_packets(to, packets),
             Opened::Foreign => auth_failures.record(from),
             Opened::Nothing => {}
         }
@@ -164,6 +169,7 @@ impl Datagrams {
             }
             Ok(_) | Err(_) => return Some(bytes),
         };
+        self.hellos.on_heard(if hello.answer { hello.at } else { from }, Instant::now());
         // That answer may come over TCP, because the other node judges its own direction.
         if hello.answer && hello.round == UDP_CHECK_ROUND {
             self.links.close_to(hello.at);
@@ -173,26 +179,52 @@ impl Datagrams {
         Some(bytes)
     }
 
-    /// Sends a datagram. It may be lost.
-    pub(in crate::server) async fn send(&mut self, to: SocketAddr, datagram: Vec<u8>) {
-        if let Ok(Datagram::Probe(beat)) = Datagram::decode(&datagram) {
+    /// Sends a datagram without waiting. It may be lost.
+    pub(in crate::server) fn send(&mut self, to: SocketAddr, datagram: Vec<u8>) {
+        let decoded = Datagram::decode(&datagram);
+        if let Ok(Datagram::Probe(beat)) = &decoded {
             self.links.second_addresses.note_probe(beat.head.to, to, beat.seq);
         }
-        if self.cuts.open(self.card.addr, to) && !self.links.send(to, &datagram) {
-            let packets = self.envelope.seal(to, datagram);
-            self.send_packets(to, packets).await;
+        if !self.cuts.open(self.card.addr, to) || self.links.send(to, &datagram) {
+            return;
+        }
+        let is_call = matches!(decoded, Ok(Datagram::Hello(hello)) if !hello.answer);
+        if is_call && self.hellos.is_silent(to, Instant::now()) {
+            self.hellos.push(to, datagram);
+            return self.send_queued_hellos();
+        }
+        let packets = self.envelope.seal(to, datagram);
+        self.send_packets(to, packets);
+    }
+
+    fn send_queued_hellos(&mut self) {
+        while !self.hellos.is_empty()
+            && self.is_half_empty()
+            && let Some((to, hello)) = self.hellos.pop()
+        {
+            let packets = self.envelope.seal(to, hello);
+            self.send_packets(to, packets);
         }
     }
 
+    /// Linux reports a UDP socket as writable only while half of its buffer is free, but takes datagrams
+    /// until all of it is used. That leaves the other half to the heartbeats.
+    fn is_half_empty(&self) -> bool {
+        let mut polled = [PollFd::new(&self.socket, PollFlags::OUT)];
+        poll(&mut polled, Some(&Timespec::default())).is_ok()
+            && polled[0].revents().contains(PollFlags::OUT)
+    }
+
     /// Tries TCP for these addresses, and UDP for those that have a link.
-    pub(in crate::server) async fn seek(&mut self, mut silent: BTreeSet<SocketAddr>) {
+    pub(in crate::server) fn seek(&mut self, mut silent: BTreeSet<SocketAddr>) {
+        self.send_queued_hellos();
         let me = self.card.addr;
         silent.retain(|addr| self.cuts.open(me, *addr) && self.cuts.open(*addr, me));
         self.links.set_silent(&silent);
         for at in self.links.udp_checks() {
             let hello = Hello { round: UDP_CHECK_ROUND, ..Hello::anonymous(self.card.clone(), at) };
             let packets = self.envelope.seal(at, Datagram::Hello(hello).encode());
-            self.send_packets(at, packets).await;
+            self.send_packets(at, packets);
         }
     }
 
@@ -233,17 +265,17 @@ impl Datagrams {
         notices.replace(FAMILY_NOTICE, family);
     }
 
-    async fn send_packets(&self, to: SocketAddr, packets: Vec<Vec<u8>>) {
+    fn send_packets(&self, to: SocketAddr, packets: Vec<Vec<u8>>) {
         if !self.cuts.open(self.card.addr, to) {
             return;
         }
         // Not every system lets an IPv6 socket send to a plain IPv4 address.
-        let mapped = match to {
+        let mapped: SocketAddr = match to {
             SocketAddr::V4(to) if self.is_ipv6 => (to.ip().to_ipv6_mapped(), to.port()).into(),
             to => to,
         };
         for packet in packets {
-            if let Err(error) = self.socket.send_to(&packet, mapped).await {
+            if let Err(error) = sendto(&self.socket, &packet, SendFlags::DONTWAIT, &mapped) {
                 log::debug!("a datagram to {to} was not sent: {error}");
             }
         }

@@ -6,8 +6,10 @@
 
 pub(super) mod advertised;
 pub(super) mod control;
+pub(super) mod control_disk;
 pub(super) mod control_links;
 mod datagram_links;
 pub(super) mod datagrams;
 pub(super) mod dial;
+mod hello_queue;
 pub(super) mod redis_notices;

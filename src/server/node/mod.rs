@@ -27,6 +27,7 @@ use super::auth::access::AUDIT_TARGET;
 use super::auth::secrets::NodeSecrets;
 use super::cluster::advertised::Listener;
 use super::cluster::control::{ControlLoop, WaitingClients};
+use super::cluster::control_disk::ControlDisk;
 use super::cluster::control_links::ControlLinks;
 use super::cluster::datagrams::Datagrams;
 use super::cluster::dial::Dialler;
@@ -236,7 +237,7 @@ impl Node {
             control,
             inbox: control_inbox,
             datagrams,
-            directory: Arc::clone(&directory),
+            disk: ControlDisk::start(Arc::clone(&directory), Arc::clone(&context))?,
             context: Arc::clone(&context),
             dialler: Dialler::default(),
             control_links: ControlLinks::new(received),
