@@ -13,7 +13,7 @@ use crate::ring::{MemberNumber, NodeId, View};
 use crate::wire::control::ControlMessage;
 use crate::wire::datagram::{Datagram, Hello};
 use crate::wire::gossip::{DiskState, StallCause};
-use crate::wire::{ChangeOutcome, ChangeSet, FailureReason, ProposedChange};
+use crate::wire::{ChangeOutcome, ChangeSet, CheckId, FailureReason, ProposedChange};
 
 /// The secrets that protect a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -90,8 +90,8 @@ pub enum Event {
     Advertised(SocketAddr),
     /// All data lanes to this member are open (`true`), or one of them broke (`false`).
     Lane(MemberNumber, bool),
-    /// This member has answered an [`Effect::CheckLane`].
-    LaneChecked(MemberNumber),
+    /// This member has answered the [`Effect::CheckLane`] with this serial number.
+    LaneChecked(MemberNumber, u16),
     /// This node does not store writes in time. The event is repeated for as long as that lasts.
     Stalled(StallCause),
     /// An operation of this node's disk was slow a short while ago. Repeated at each tick of the watchdog.
@@ -143,8 +143,8 @@ pub enum Effect {
     /// Keep data lanes open to exactly these members at these addresses, reconnecting for ever.
     Dial(Vec<Route>),
     /// Send this member a request of more than a packet's worth, and report its answer as
-    /// [`Event::LaneChecked`]. Checks with the same number take the same lane.
-    CheckLane(MemberNumber, u64),
+    /// [`Event::LaneChecked`].
+    CheckLane(MemberNumber, CheckId),
     /// Ask every shard to fence these actor IDs, and report each answer as [`Event::Refused`].
     Refuse(Vec<Actor>),
     /// Answer the client under this number.

@@ -194,9 +194,9 @@ impl Control {
                     members.lane(member, open, self.core.me.now, &mut self.core.effects);
                 }
             }
-            Event::LaneChecked(member) => {
+            Event::LaneChecked(member, serial) => {
                 if let Phase::Member(members) = &mut self.core.phase {
-                    members.on_lane_checked(self.core.me.now, member);
+                    members.on_lane_checked(self.core.me.now, member, serial);
                 }
             }
             Event::Stalled(cause) => {

@@ -55,7 +55,7 @@ pub use commands::{
 };
 pub use connection::handshake::*;
 pub use connection::heartbeat::HEARTBEAT_ID;
-pub use connection::lane_check::LaneCheck;
+pub use connection::lane_check::{CheckId, LaneCheck};
 pub use connection::lane_end::LaneEnd;
 pub use failure::{Denial, Failure, FailureCode, FailureReason, OtherFailure, RingRequest};
 pub use fast_path::*;

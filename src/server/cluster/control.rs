@@ -364,7 +364,9 @@ impl ControlLoop {
                     self.step(Event::Lane(member, false));
                 }
             }
-            ControlEvent::LaneChecked(member) => self.step(Event::LaneChecked(member)),
+            ControlEvent::LaneChecked(member, serial) => {
+                self.step(Event::LaneChecked(member, serial))
+            }
             ControlEvent::DiskWasSlow => self.step(Event::DiskWasSlow),
             ControlEvent::Stalled(cause) => self.step(Event::Stalled(cause)),
             ControlEvent::ControlLinkOpened { from, protocol, stream } => {
@@ -455,8 +457,8 @@ impl ControlLoop {
                 events.extend(waited_for.map(|member| Event::Lane(member, false)));
                 self.dialler.keep(&self.context, routes);
             }
-            Effect::CheckLane(member, number) => {
-                let check = LaneCheck::new(number);
+            Effect::CheckLane(member, id) => {
+                let check = LaneCheck::new(id);
                 let shard = check.slot().shard(self.context.shards);
                 self.context.drivers[usize::from(shard)]
                     .complete(Completion::CheckLane(member, check));

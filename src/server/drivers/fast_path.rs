@@ -74,7 +74,7 @@ impl Driver {
             Role::Lane(lane) => {
                 let member = lane.member;
                 let taken = !lane.is_abandoned
-                    && header.request != LaneCheck::REQUEST
+                    && LaneCheck::serial_of(header.request).is_none()
                     && self.link_allows(at, member, Direction::From)
                     && self.try_fast_path(Sender::Member(member), header, frame);
                 if taken {

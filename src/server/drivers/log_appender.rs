@@ -132,6 +132,7 @@ impl LogAppender {
     /// event to the shard, which may stage more data.
     pub(in crate::server) fn append(&mut self, shard: &mut Shard) -> Option<Event> {
         let began = shard.store().unwritten().then(|| self.context.clock.now().elapsed);
+        let _operation = began.map(|_| self.context.progress.begin_operation());
         match shard.flush() {
             Ok(None) => None,
             Ok(Some(job)) => {

@@ -210,8 +210,8 @@ impl Driver {
         if LaneEnd::is(&frame) {
             return self.on_lane_end(at);
         }
-        if LaneCheck::is_answered_by(&frame) {
-            return self.context.control.lane_checked(member);
+        if let Some(serial) = LaneCheck::answered_by(&frame) {
+            return self.context.control.lane_checked(member, serial);
         }
         match frame.message {
             // This node may have been frozen, and a write from before must not replace later ones.

@@ -63,7 +63,7 @@ pub(in crate::server) enum ControlEvent {
         member: MemberNumber,
         number: u16,
     },
-    LaneChecked(MemberNumber),
+    LaneChecked(MemberNumber, u16),
     Stalled(StallCause),
     /// An operation of this node's disk was slow a short while ago.
     DiskWasSlow,
@@ -137,8 +137,8 @@ impl ControlMailbox {
     }
 
     /// Reports that a member has answered the check of a lane.
-    pub(in crate::server) fn lane_checked(&self, member: MemberNumber) {
-        self.send_event(ControlEvent::LaneChecked(member));
+    pub(in crate::server) fn lane_checked(&self, member: MemberNumber, serial: u16) {
+        self.send_event(ControlEvent::LaneChecked(member, serial));
     }
 
     /// Reports that an operation of this node's disk was slow a short while ago.

@@ -42,9 +42,9 @@ fn run(net: &mut Net, length_s: u32, faults: &Faults<'_>) {
         faults.slow.iter().for_each(|at| net.step(*at, Event::Stalled(StallCause::SlowDisk)));
         net.run(0.25);
         for at in 0..net.nodes.len() {
-            for (checked, _) in std::mem::take(&mut net.nodes[at].checked_lanes) {
+            for (checked, id) in std::mem::take(&mut net.nodes[at].checked_lanes) {
                 if !hidden.contains(&checked) && !faults.behind_black_hole.contains(&at) {
-                    net.step(at, Event::LaneChecked(checked));
+                    net.step(at, Event::LaneChecked(checked, id.serial));
                 }
             }
         }

@@ -5,6 +5,10 @@
 //! their shard answers without its disk. It queues behind whatever else the lane carries, so it also
 //! shows a lane that other data has blocked.
 //!
+//! A link that is merely too slow for the writes recovers whenever its member is avoided, and falls behind
+//! again afterwards. So a lane that was late is *on probation*: it has stalled as soon as it is late again,
+//! and after a stall its member gets writes but coordinates nothing.
+//!
 //! Invariant: a lane that has stalled counts as working again only after it has answered in time, and not
 //! before [`RECOVERY_TIME`] has passed. Not here: what follows from a stall (`stalls`).
 
@@ -17,6 +21,7 @@ use super::stalls::RECOVERY_TIME;
 use crate::control::event::{Effect, Now};
 use crate::ring::MemberNumber;
 use crate::timeouts::TimeoutFactor;
+use crate::wire::CheckId;
 
 /// The time between two checks of this node, and between the repetitions of one that has no answer.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -36,20 +41,26 @@ pub(super) struct LaneChecks {
     last_number: u64,
     unanswered: BTreeMap<MemberNumber, Check>,
     stalled: BTreeMap<MemberNumber, StalledLane>,
+    probations: BTreeMap<MemberNumber, Probation>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Probation {
+    until: Now,
+    follows_stall: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Check {
-    /// The number of the check, which chooses one of the member's lanes.
-    number: u64,
+    id: CheckId,
     /// How often it has been sent on an open lane.
     sent: u32,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct StalledLane {
-    /// The number of the check that has found it.
-    number: u64,
+    /// The lane of the check that has found it.
+    lane: u64,
     /// The last time at which that check had no answer.
     at: Now,
 }
@@ -70,16 +81,17 @@ impl LaneChecks {
         self.stalled.contains_key(&member)
     }
 
-    /// The members whose lanes are late, or have stalled and not answered since.
+    /// The members whose lanes are late, or on probation after a stall. One may appear twice.
     pub fn late(&self) -> impl Iterator<Item = MemberNumber> {
         let late = self.unanswered.iter().filter(|(_, check)| check.sent > LATE_REPETITIONS);
-        late.map(|(member, _)| *member)
+        let on_probation = self.probations.iter().filter(|(_, it)| it.follows_stall);
+        late.map(|(member, _)| *member).chain(on_probation.map(|(member, _)| *member))
     }
 
     /// Forgets the checks in flight, because it is this node's fault that their answers are not read.
     /// Returns whether one was late.
     pub fn forget_unanswered(&mut self) -> bool {
-        let was_late = self.late().next().is_some();
+        let was_late = self.unanswered.values().any(|check| check.sent > LATE_REPETITIONS);
         self.unanswered.clear();
         was_late
     }
@@ -104,6 +116,9 @@ impl LaneChecks {
         };
         let before = self.troubled();
         self.stalled.retain(|member, _| others.get(member).is_some_and(|known| known.up));
+        // While answers are slow, the lane may be about to be late again.
+        let is_slow = |member| self.unanswered.get(&member).is_some_and(|check| check.sent > 0);
+        self.probations.retain(|member, it| now < it.until || is_slow(*member));
         // A check outlasts its lane. The other end closes that as soon as it has found the stall itself.
         self.unanswered
             .retain(|member, _| others.get(member).is_some_and(|it| it.up && it.stall.is_none()));
@@ -113,16 +128,19 @@ impl LaneChecks {
             self.last_checked = Some(member);
             self.last_number += 1;
             // Only the lane that has stalled can show that it works again.
-            let number = self.stalled.get(&member).map_or(self.last_number, |late| late.number);
-            self.unanswered.entry(member).or_insert(Check { number, sent: 0 });
+            let lane = self.stalled.get(&member).map_or(self.last_number, |it| it.lane);
+            let id = CheckId { lane, serial: self.last_number as u16 };
+            self.unanswered.entry(member).or_insert(Check { id, sent: 0 });
         }
         for (member, check) in self.unanswered.iter_mut().filter(|(it, _)| is_checked(it)) {
-            if check.sent >= STALL_REPETITIONS {
-                self.stalled.insert(*member, StalledLane { number: check.number, at: now });
+            let was_late =
+                self.probations.contains_key(member) || self.stalled.contains_key(member);
+            if check.sent >= if was_late { LATE_REPETITIONS } else { STALL_REPETITIONS } {
+                self.stalled.insert(*member, StalledLane { lane: check.id.lane, at: now });
             }
             check.sent = check.sent.saturating_add(1);
             // A check is repeated, because it is lost if its lane is replaced.
-            effects.push(Effect::CheckLane(*member, check.number));
+            effects.push(Effect::CheckLane(*member, check.id));
         }
         self.troubled() != before
     }
@@ -132,10 +150,23 @@ impl LaneChecks {
     }
 
     /// Handles the answer to a check. Returns whether its lane is no longer late, or no longer stalled.
-    pub fn on_answer(&mut self, now: Now, member: MemberNumber) -> bool {
+    pub fn on_answer(&mut self, now: Now, member: MemberNumber, serial: u16) -> bool {
+        // On a lane that is far behind, the answers to the repetitions of earlier checks keep arriving.
+        if self.unanswered.get(&member).is_none_or(|check| check.id.serial != serial) {
+            return false;
+        }
         let was_late = self.unanswered.remove(&member).is_some_and(|it| it.sent > LATE_REPETITIONS);
         let has_recovered =
             self.stalled.get(&member).is_some_and(|it| now >= it.at + RECOVERY_TIME);
-        has_recovered && self.stalled.remove(&member).is_some() || was_late
+        if has_recovered {
+            self.stalled.remove(&member);
+        }
+        if was_late || has_recovered {
+            self.probations.insert(
+                member,
+                Probation { until: now + RECOVERY_TIME, follows_stall: has_recovered },
+            );
+        }
+        was_late || has_recovered
     }
 }

@@ -118,8 +118,8 @@ impl Membership {
     }
 
     /// Handles a member's answer to the check of a lane.
-    pub fn on_lane_checked(&mut self, now: Now, member: MemberNumber) {
-        self.changed |= self.lane_checks.on_answer(now, member);
+    pub fn on_lane_checked(&mut self, now: Now, member: MemberNumber, serial: u16) {
+        self.changed |= self.lane_checks.on_answer(now, member, serial);
     }
 
     /// Why a member says that it does not store writes in time, if it does.
@@ -135,9 +135,18 @@ impl Membership {
         self.is_up(member) && self.lane_checks.has_stalled(member) && holds(Rule::CheckLanes)
     }
 
-    /// The members whose lanes are late.
+    /// The members that coordinate only what no other replica can: those whose lanes are late, and those
+    /// that hang but cannot be avoided, because some partition needs them.
     pub(super) fn late_members(&self) -> Vec<MemberNumber> {
-        self.lane_checks.late().filter(|_| holds(Rule::CheckLanes)).collect()
+        let hung =
+            self.others.keys().copied().filter(|it| self.hangs(*it) && !self.is_avoided(*it));
+        let late = self.lane_checks.late().filter(|_| holds(Rule::CheckLanes));
+        BTreeSet::from_iter(late.chain(hung)).into_iter().collect()
+    }
+
+    /// Whether a member says that it stores no writes at all, and not just slowly.
+    pub fn hangs(&self, member: MemberNumber) -> bool {
+        matches!(self.stall_of(member), Some(StallCause::HungDisk | StallCause::Shard))
     }
 
     /// Whether a member does not store this node's writes in time, for either reason.

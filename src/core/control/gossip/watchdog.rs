@@ -21,6 +21,11 @@ const BLOCKING_TICKS: usize = 5;
 /// of 4 s is forgiven, and two are not.
 const SLOW_TICKS_MIN: usize = 8;
 const RECENT_TICKS: u64 = 60;
+/// It is also slow if this many rounds of shards have waited for it for over half a second each, within
+/// [`BLOCKED_WINDOW_TICKS`]. No request times out then, but each one that the node coordinates waits.
+const BLOCKED_ROUNDS_MIN: usize = 5;
+const BLOCKED_ROUND_TICKS: usize = 2;
+const BLOCKED_WINDOW_TICKS: u64 = 40;
 /// A shard has stalled once its round has outlasted the default timeout. A shorter one may be a large
 /// request, which would end as unknown if its node were avoided.
 const ROUND_TICKS: usize = 20;
@@ -48,6 +53,8 @@ pub struct Watchdog {
     ticks: u64,
     /// The recent ticks that have found a slow operation.
     slow_ticks: VecDeque<u64>,
+    /// The recent ticks that have found another round blocked by the disk.
+    blocked_rounds: VecDeque<u64>,
     /// How many operations had begun at each tick, the latest first.
     begun: VecDeque<u64>,
     /// Each shard's round, and for how many ticks it has been the same.
@@ -67,7 +74,7 @@ impl Watchdog {
 
     /// Whether a recent tick has found a slow operation, which alone is no stall.
     pub fn was_disk_slow(&self) -> bool {
-        !self.slow_ticks.is_empty()
+        !self.slow_ticks.is_empty() || self.blocked_rounds.len() > 1
     }
 
     /// Takes an observation, and returns why the node is stalled, if it is.
@@ -89,10 +96,21 @@ impl Watchdog {
             || is_shard_stuck && has_lasted(BLOCKING_TICKS);
         self.slow_ticks.extend(is_slow.then_some(self.ticks));
         self.slow_ticks.retain(|tick| self.ticks < tick + RECENT_TICKS);
+        // Several shards that wait for the disk at the same time count once.
+        let is_blocked = self.rounds.iter().any(|(_, ticks)| *ticks == BLOCKED_ROUND_TICKS)
+            && has_lasted(BLOCKED_ROUND_TICKS)
+            && self
+                .blocked_rounds
+                .back()
+                .is_none_or(|last| self.ticks > last + BLOCKED_ROUND_TICKS as u64);
+        self.blocked_rounds.extend(is_blocked.then_some(self.ticks));
+        self.blocked_rounds.retain(|tick| self.ticks < tick + BLOCKED_WINDOW_TICKS);
         // The disk comes first, because a shard also stalls when its appends do.
         if has_lasted(HUNG_TICKS) {
             Some(StallCause::HungDisk)
-        } else if is_slow && self.slow_ticks.len() >= SLOW_TICKS_MIN {
+        } else if is_slow && self.slow_ticks.len() >= SLOW_TICKS_MIN
+            || is_blocked && self.blocked_rounds.len() >= BLOCKED_ROUNDS_MIN
+        {
             Some(StallCause::SlowDisk)
         } else if activity.is_probe_failing {
             Some(StallCause::FailingDisk)
@@ -140,6 +158,16 @@ mod tests {
         };
         let found = [(0, 0), (1, 12), (2, 60)].map(fsync_of_4_s);
         assert_eq!(found, [None, Some(StallCause::SlowDisk), None]);
+    }
+
+    #[test]
+    fn appends_of_most_of_a_second_are_a_stall_but_shorter_ones_are_not() {
+        for (ticks, expected) in [(2, None), (3, Some(StallCause::SlowDisk))] {
+            let mut watchdog = Watchdog::new(true);
+            let append = |number| Activity { rounds: vec![Some(number)], ..busy_with(number) };
+            let found = [0, 1, 2, 3, 4].map(|number| after(&mut watchdog, ticks, &append(number)));
+            assert_eq!(found, [None, None, None, None, expected]);
+        }
     }
 
     #[test]

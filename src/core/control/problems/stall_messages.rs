@@ -24,9 +24,13 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
             },
         ],
         Problem::LaneStalled { name, addr, is_avoided } => [
-            format!("{name} ({addr}) answers heartbeats, but large messages to it get no answer."),
+            format!(
+                "{name} ({addr}) answers heartbeats, but large messages to it get no answer in time."
+            ),
             effect(*is_avoided),
-            format!("Check the MTU, and the firewalls, between this node and {addr}."),
+            format!(
+                "Check the free bandwidth, the MTU and the firewalls between this node and {addr}."
+            ),
         ],
         Problem::LinkOfOthers { name, other } => [
             format!("{name} cannot send data to {other}, although this node reaches both."),

@@ -16,6 +16,8 @@ pub(super) struct Availability {
     pub whole: u32,
     pub degraded: u32,
     pub unavailable: u32,
+    /// How many of the unavailable partitions would have a quorum if no replica hung.
+    pub hung: u32,
     /// How many members answer but are read-only.
     pub unable: u32,
     /// How many members answer, but say that they do not store writes in time, or cannot reach another.
@@ -59,6 +61,7 @@ impl Availability {
         let mut availability = Availability {
             whole: 0,
             degraded: 0,
+            hung: 0,
             unavailable: 0,
             unable: members.read_only().count() as u32,
             stalled: members.by_age.iter().filter(|it| is_unreliable(**it)).count() as u32,
@@ -79,7 +82,11 @@ impl Availability {
                 is_ready(**number) && (spare.is_some() || settling != Some(**number))
             };
             let up = partition.row.iter().filter(counts).count();
-            if up == partition.row.len() {
+            let hung = partition.row.iter().filter(|it| counts(it) && members.hangs(**it)).count();
+            if up >= quorum && up - hung < quorum {
+                availability.unavailable += 1;
+                availability.hung += 1;
+            } else if up == partition.row.len() {
                 availability.whole += 1;
             } else if up >= quorum {
                 availability.degraded += 1;
@@ -158,6 +165,10 @@ impl Availability {
             Availability { unavailable: 0, degraded, .. } => format!(
                 "Degraded: {degraded} of {all} partitions miss a replica. Every key can be read and written; down nodes will \
                  catch up."
+            ),
+            Availability { unavailable, hung: 1.., .. } => format!(
+                "Unavailable: {unavailable} of {all} partitions have no quorum of replicas that store writes. Requests for \
+                 their keys are slow or time out."
             ),
             Availability { unavailable, local_quorums: None, has_stalled_lanes: true, .. } => {
                 format!(

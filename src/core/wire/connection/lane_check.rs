@@ -12,23 +12,33 @@ use crate::wire::{ExchangeRole, Fetch, Frame, Payload, PeerMessage};
 const REQUESTS: usize = 3;
 const KEY_BYTES: usize = 3 << 10;
 
+/// Which check is meant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CheckId {
+    /// Checks with the same number here take the same lane.
+    pub lane: u64,
+    /// Tells the answers to this check from those to earlier ones.
+    pub serial: u16,
+}
+
 /// One check of a lane.
 #[derive(Debug, Clone)]
 pub struct LaneCheck {
     key: Key,
     token: Token,
+    request: u64,
 }
 
 impl LaneCheck {
-    /// The request ID of all checks. A shard counts its own IDs up from a random number.
+    /// The highest request ID of checks. A shard counts its own IDs up from a random number.
     pub const REQUEST: u64 = u64::MAX;
 
-    /// The check with this number.
-    pub fn new(number: u64) -> Self {
-        let mut name = number.to_string().into_bytes();
+    /// The check with this ID.
+    pub fn new(CheckId { lane, serial }: CheckId) -> Self {
+        let mut name = lane.to_string().into_bytes();
         name.resize(KEY_BYTES, b'-');
         let key = Key::new(DEFAULT_BUCKET, &name).expect("it is below the limit");
-        LaneCheck { token: Token::of(&key), key }
+        LaneCheck { token: Token::of(&key), key, request: Self::REQUEST - u64::from(serial) }
     }
 
     /// The slot, which chooses the lane.
@@ -38,18 +48,25 @@ impl LaneCheck {
 
     /// The frames to send.
     pub fn frames(self, epoch: Epoch) -> impl Iterator<Item = Frame<Payload>> {
-        let LaneCheck { key, token } = self;
+        let LaneCheck { key, token, request } = self;
         // Releases before protocol 7 close a lane on which a `Fetch` has any flag.
         let fetch = Fetch { key, have: Vec::new(), synced: false, local: false, digest: false };
         std::iter::repeat_n(fetch, REQUESTS).map(move |fetch| {
             let message = PeerMessage::Fetch(fetch).into();
-            Frame { slot: token.slot(), epoch, request: Self::REQUEST, token, message }
+            Frame { slot: token.slot(), epoch, request, token, message }
         })
     }
 
-    /// Whether a frame answers a check.
+    /// The serial number of the check that has this request ID, if any has.
     #[inline]
-    pub fn is_answered_by(frame: &Frame<Payload>) -> bool {
-        frame.request == Self::REQUEST && frame.message.kind().part() == ExchangeRole::Answers
+    pub fn serial_of(request: u64) -> Option<u16> {
+        u16::try_from(Self::REQUEST - request).ok()
+    }
+
+    /// The serial number of the check that a frame answers, if it answers one.
+    #[inline]
+    pub fn answered_by(frame: &Frame<Payload>) -> Option<u16> {
+        Self::serial_of(frame.request)
+            .filter(|_| frame.message.kind().part() == ExchangeRole::Answers)
     }
 }

@@ -106,7 +106,7 @@ pub(crate) struct Node {
     /// Actor IDs that the node's shards were asked to refuse, and have not answered for yet.
     pub(crate) refused: Vec<Actor>,
     /// The checks of lanes that the machine has asked for, each with its member and its number.
-    pub(crate) checked_lanes: Vec<(MemberNumber, u64)>,
+    pub(crate) checked_lanes: Vec<(MemberNumber, ringdove::wire::CheckId)>,
     /// The outcomes of requests, by request number.
     pub(crate) answers: BTreeMap<u64, Outcome>,
 }

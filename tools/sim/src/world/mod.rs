@@ -325,9 +325,11 @@ impl World {
         self.cluster
             .trace
             .line(self.cluster.now, || format!("n{} → n{} {}", from + 1, to + 1, brief(&frame)));
-        match LaneCheck::is_answered_by(&frame) {
-            true => self.tell_control(to, ringdove::control::Event::LaneChecked(sender)),
-            false => self.step(to, usize::from(shard), Event::Peer(sender, frame)),
+        match LaneCheck::answered_by(&frame) {
+            Some(serial) => {
+                self.tell_control(to, ringdove::control::Event::LaneChecked(sender, serial))
+            }
+            None => self.step(to, usize::from(shard), Event::Peer(sender, frame)),
         }
     }
 
