@@ -23,8 +23,7 @@ pub enum Rule {
     /// A client's context is causally closed. It consists of the clock's contiguous base, the
     /// residual context and the dots that the client was shown.
     ClosedContext,
-    /// The context that a put returns covers the put's own dot and the context that it was sent,
-    /// and nothing more.
+    /// The context that a put returns covers no sibling that its writer has not seen.
     PutContext,
     /// A delta's context stays in the entry until the clock covers it.
     KeepResidual,

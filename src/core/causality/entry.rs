@@ -278,8 +278,8 @@ impl<V> Entry<V> {
         context
     }
 
-    /// The context that a put returns: the one that it was sent, and its own dot. It never has
-    /// more, because a context must not cover a value that its holder was not shown.
+    /// The least context that a put returns: the one that it was sent, and its own dot. It must not
+    /// cover a value that its holder was not shown.
     pub fn context_after_put(&self, clock: &DotSet, sent: &DotSet, dot: Dot) -> DotSet {
         let mut context = if holds(Rule::PutContext) { sent.clone() } else { self.context(clock) };
         context.insert(dot);

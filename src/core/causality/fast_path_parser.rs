@@ -76,18 +76,6 @@ impl<'a> VersionVectorRef<'a> {
             && self.by_actor().all(|(actor, last)| last <= clock.base(actor))
     }
 
-    /// Appends the encoding of this set with `dot` added. Returns `false`, and appends nothing, if
-    /// the set cannot be resolved with `retired`.
-    pub fn put_with(&self, dot: Dot, retired: &RetiredActors, out: &mut Vec<u8>) -> bool {
-        let Ok(mut set) = DotSet::decode(&mut Reader::new(self.bytes)) else { return false };
-        let resolved = set.resolve(retired).is_ok();
-        if resolved {
-            set.insert(dot);
-            set.encode(out);
-        }
-        resolved
-    }
-
     /// Appends the encoding of the union with `other`. Returns `None` if the sets differ in
     /// `closed` or the union has more than 127 actors. The caller must then discard what was
     /// appended.

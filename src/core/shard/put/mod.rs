@@ -15,7 +15,7 @@
 //! Invariants:
 //!
 //! - Once a dot is minted, the reply is never a `Failure`, because the write may spread.
-//! - The context in the reply covers what the write had seen and its own dot, and nothing more.
+//! - The context in the reply covers the write and what it had seen, and no other live value.
 //! - For each write, a fallback stands in for at most one replica.
 //! - Strict writes leave hints too, so that unreachable replicas catch up, but the hints do not
 //!   count toward their quorum.
@@ -26,6 +26,7 @@
 //! (`local_replica::durability`).
 
 mod batch;
+mod context;
 mod dedup_cache;
 mod fast_path;
 mod overwrite_round2;
@@ -66,6 +67,7 @@ use crate::wire::{
     WriteBatch,
 };
 
+use context::context_after;
 use dedup_cache::DedupCache;
 use plan::{Plan, is_blind_delete, plan_put};
 use reconfiguration::retry_replicas;
@@ -652,14 +654,6 @@ impl Puts {
         // anti-entropy brings it.
         self.end(core, id, put, outcome);
     }
-}
-
-/// Returns the sealed context for the client's next write. It covers `seen` and the write's own
-/// dot, but no sibling that the client was not shown.
-fn context_after(core: &Core, key: &Key, token: Token, seen: &DotSet, dot: Dot) -> Bytes {
-    let clock = core.store.clock(token.slot());
-    let context = core.local_entry(token.slot(), key).context_after_put(clock, seen, dot);
-    core.seal_context(key, &context)
 }
 
 /// Counts this node for a write that is durable here. Like any replica, it counts only after it has

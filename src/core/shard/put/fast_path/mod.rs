@@ -13,8 +13,7 @@ use std::time::Duration;
 
 use super::Puts;
 use super::routes::{Routes, first_timer};
-use crate::causality::{Dot, ValueRef, VersionVectorRef, open_borrowed, put_sealed_context};
-use crate::fields::Reader;
+use crate::causality::{Dot, ValueRef, open_borrowed, put_sealed_context};
 use crate::ring::{MemberNumber, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
@@ -314,16 +313,14 @@ impl Puts {
         // the slow path, which decodes its delta from it.
         let mut bytes = self.buffers.pop().unwrap_or_default();
         bytes.extend_from_slice(written);
-        // The client's context is what the write had seen plus its own dot. For an overwrite, that
-        // is the clock as it is now.
+        // The key has no other value here, so the client's context is the clock as it is now.
         if matches!(reply_to, ReplyTo::Client(_) | ReplyTo::Member(..)) {
             put_sealed_context(core.secret(), put.key, &mut bytes, |out| {
-                match VersionVectorRef::read(&mut Reader::new(seen)) {
-                    Some(context) if !overwrites => {
-                        context.put_with(dot, core.store.retired(), out)
-                    }
-                    _ => core.store.clock(slot).put_without_gaps(out),
+                let clock = core.store.clock(slot);
+                if !clock.put_without_gaps(out) {
+                    clock.bases().encode(out);
                 }
+                true
             });
         }
         let (others, began, frame_len) = (plan.others, core.now.elapsed, frame.len() as u32);
