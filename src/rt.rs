@@ -267,6 +267,17 @@ pub fn end_when_gone(stream: &TcpStream) -> io::Result<()> {
     CLIENT.watch(stream)
 }
 
+/// Lets the other end of a connection stop reading for any time, after [`end_when_gone`]. An idle
+/// connection to a machine that has vanished still ends within half a minute, and one with unacknowledged
+/// data when the system stops retransmitting (tcp(7)).
+pub(crate) fn allow_slow_reader(stream: &TcpStream) -> io::Result<()> {
+    use rustix::net::sockopt;
+    sockopt::set_tcp_keepcnt(stream, 2)?;
+    #[cfg(target_os = "linux")]
+    sockopt::set_tcp_user_timeout(stream, 0)?;
+    Ok(())
+}
+
 /// Hands a listening socket to the runtime.
 pub(crate) fn adopt_listener(listener: std::net::TcpListener) -> io::Result<TcpListener> {
     runtime::adopt(listener)

@@ -99,6 +99,11 @@ async fn receive(
     if matches!(caller.access, Access::Unrestricted) && !context.secrets.accepts_plaintext() {
         return rt::timeout(limit, caller.refuse_plain()).await?;
     }
+    // The drivers bound the unread output of their clients. An unread HTTP response holds a share of a
+    // budget for all connections, so it keeps its time limit.
+    if caller.front != Front::Http {
+        rt::allow_slow_reader(caller.stream.socket())?;
+    }
     let admitted = caller.admit(context, (next_driver, limits.clients), handshake_permit);
     rt::timeout(limit, admitted).await?
 }
