@@ -1,6 +1,7 @@
 //! Opens a connection to an endpoint: name resolution, TCP, TLS and the handshake.
 
 use std::net::SocketAddr;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -8,6 +9,7 @@ use futures_lite::{AsyncReadExt, AsyncWriteExt};
 
 use super::staggered::Staggered;
 use crate::dial::{DialDeadline, DialError, DialStep};
+use crate::ring::ClusterId;
 use crate::rt;
 use crate::security::{Credentials, Stream};
 use crate::wire::{self, Credential, Greeting, Hello, Refusal, Welcome};
@@ -18,11 +20,40 @@ const GREETING_BYTES_MAX: usize = 64 * 1024;
 /// RFC 8305 (Happy Eyeballs) recommends.
 const ADDRESS_STAGGER: Duration = Duration::from_millis(250);
 
-/// What the client presents to every node that it dials.
+/// What the client presents to every node that it dials, and what it expects of them.
 #[derive(Debug)]
 pub(super) struct ClientIdentity {
     pub hello: Hello,
     pub credentials: Option<Credentials>,
+    /// The cluster of the first node that the client has used.
+    pub cluster: OnceLock<ClusterId>,
+}
+
+impl ClientIdentity {
+    /// Binds the client to the cluster of a node, unless it has one already.
+    pub(super) fn adopt_cluster(&self, node: &Welcome) {
+        if let Some(cluster) = node.cluster {
+            self.cluster.get_or_init(|| cluster);
+        }
+    }
+
+    /// Refuses a node that is not in the client's cluster. One that has none yet may found another
+    /// while the connection is open.
+    fn check_cluster(&self, node: &Welcome) -> Result<(), DialError> {
+        let Some(own) = self.cluster.get().filter(|own| node.cluster != Some(**own)) else {
+            return Ok(());
+        };
+        let name = &node.name;
+        let why = match node.cluster {
+            Some(other) => format!(
+                "{name} belongs to another cluster ({other}) than this client began with ({own})"
+            ),
+            None => {
+                format!("{name} has not joined the cluster that this client began with ({own})")
+            }
+        };
+        Err(DialError::new(DialStep::Hello, why))
+    }
 }
 
 /// A connection whose handshake has succeeded.
@@ -65,7 +96,9 @@ async fn dial_address(
     let token = token.map(|token| Credential(token.to_text().to_string()));
     let hello = Hello { token, ..identity.hello.clone() };
     let ended = rt::timeout(deadline.left(), handshake(stream, &hello)).await;
-    ended.unwrap_or_else(|_| Err(deadline.missed(DialStep::Hello)))
+    let opened = ended.unwrap_or_else(|_| Err(deadline.missed(DialStep::Hello)))?;
+    identity.check_cluster(&opened.welcome)?;
+    Ok(opened)
 }
 
 async fn handshake(mut stream: Stream, hello: &Hello) -> Result<DialedConnection, DialError> {

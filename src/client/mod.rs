@@ -326,7 +326,7 @@ impl Client<RequestError> {
         let hello = Hello { patience_ms, ..Hello::new(purpose) };
         let pool = Arc::new(Pool::new(
             endpoints,
-            ClientIdentity { hello, credentials },
+            ClientIdentity { hello, credentials, cluster: Default::default() },
             ConnectTimeouts { dial: limit, failover: options.connect_timeout },
         ));
         pool.connection().await?;

@@ -151,7 +151,7 @@ impl<E: From<RequestError>> Client<E> {
         let mut asked = vec![refusing.endpoint];
         loop {
             time_left()?;
-            let spare = within(send_by, pin!(self.pool.spare(refusing, &asked))).await.ok()??;
+            let spare = within(send_by, pin!(self.pool.spare(&asked))).await.ok()??;
             asked.push(spare.endpoint);
             cap_timeout(&mut frame.message, time_left()?);
             if check_protocol(&frame.message, &spare.welcome).is_err() {

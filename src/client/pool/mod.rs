@@ -21,7 +21,6 @@ use super::spares::Spares;
 use super::staggered::Staggered;
 use crate::dial::DialError;
 use crate::rt;
-use crate::wire::Welcome;
 
 use replicas::Replicas;
 pub(super) use replicas::Route;
@@ -35,6 +34,9 @@ const STAGGER_DIVISOR: u32 = 4;
 const SPARE_LIFETIME: Duration = Duration::from_secs(10);
 /// The least time between two changes of the node that no request waits for.
 const MOVE_ON_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How often a node that is in no cluster yet is asked for its cluster.
+const LEARN_CLUSTER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a client waits for a node to accept it.
 #[derive(Debug, Clone, Copy)]
@@ -157,6 +159,7 @@ impl Pool {
     }
 
     fn start(&self, at: usize, opened: DialedConnection) -> Arc<Connection> {
+        self.identity.adopt_cluster(&opened.welcome);
         // Heartbeats are of no use without another node to go to.
         let heartbeat =
             (self.len() > 1).then(|| Heartbeat::new(self.timeouts.failover, Instant::now()));
@@ -201,7 +204,31 @@ impl Pool {
         let (at, opened) = self.dial_round(order).await?;
         let connection = self.start(at, opened);
         self.current().install(&connection);
+        if !connection.welcome.serving && self.identity.cluster.get().is_none() {
+            self.learn_cluster(&connection);
+        }
         Ok(connection)
+    }
+
+    /// Dials a node that is in no cluster yet again and again, because only a greeting names the cluster
+    /// that it joins. That ends with the connection to it.
+    fn learn_cluster(&self, connection: &Arc<Connection>) {
+        let endpoint = self.endpoints[connection.endpoint].clone();
+        let identity = Arc::clone(&self.identity);
+        let limit = self.timeouts.dial;
+        let connection = Arc::downgrade(connection);
+        let learning = async move {
+            while identity.cluster.get().is_none() {
+                rt::sleep(LEARN_CLUSTER_INTERVAL).await;
+                if !connection.upgrade().is_some_and(|it| it.is_usable()) {
+                    return;
+                }
+                if let Ok(opened) = dial(&endpoint, &identity, limit).await {
+                    identity.adopt_cluster(&opened.welcome);
+                }
+            }
+        };
+        rt::spawn(learning).detach();
     }
 
     /// The connection in use, if it is usable. Starts a failback when one is due.
@@ -275,20 +302,13 @@ impl Pool {
 }
 
 impl Pool {
-    /// A connection to another node of the cluster of `refusing`, at an endpoint that is not among
+    /// A connection to another node, at an endpoint that is not among
     /// those `asked`. The connection in use does not change. `None` if no such node is reachable.
-    pub(super) async fn spare(
-        self: &Arc<Self>,
-        refusing: &Connection,
-        asked: &[usize],
-    ) -> Option<Arc<Connection>> {
-        // A wrong endpoint must not turn a refusal into a write to another cluster.
-        let cluster = refusing.welcome.cluster;
-        let fits = |node: &Welcome| node.serving && (cluster.is_none() || node.cluster == cluster);
+    pub(super) async fn spare(self: &Arc<Self>, asked: &[usize]) -> Option<Arc<Connection>> {
         let open = || {
             let current = self.current();
             let mut all = current.connection.iter().chain(current.spares.open());
-            all.find(|it| !asked.contains(&it.endpoint) && it.is_usable() && fits(&it.welcome))
+            all.find(|it| !asked.contains(&it.endpoint) && it.is_usable() && it.welcome.serving)
                 .cloned()
         };
         if let Some(connection) = open() {
@@ -308,7 +328,7 @@ impl Pool {
         let attempts = order.into_iter().map(|at| async move {
             let mut attempt = SpareDial { pool: self, at, began: Some(Instant::now()) };
             let opened = dial(&self.endpoints[at], &self.identity, self.timeouts.dial).await;
-            let opened = opened.ok().filter(|opened| fits(&opened.welcome))?;
+            let opened = opened.ok().filter(|opened| opened.welcome.serving)?;
             attempt.succeed();
             Some(self.start(at, opened))
         });
@@ -361,7 +381,7 @@ impl Pool {
         drop(current);
         let refusing = Arc::clone(refusing);
         let moving = async move {
-            if let Some(spare) = self.spare(&refusing, &[refusing.endpoint]).await {
+            if let Some(spare) = self.spare(&[refusing.endpoint]).await {
                 self.switch(&refusing, &spare);
             }
         };

@@ -16,7 +16,7 @@ use crate::client::connection::{Carries, Connection, Deadlines};
 use crate::client::dial::dial;
 use crate::client::heartbeat::Heartbeat;
 use crate::client::routes::Routes;
-use crate::ring::{ClusterId, Epoch, Token};
+use crate::ring::{Epoch, Token};
 use crate::rt;
 use crate::wire::{Answer, FailureReason, Frame, Question, Request, Response, RingInfo};
 
@@ -142,8 +142,9 @@ impl Pool {
         token: Token,
     ) -> Option<usize> {
         let Replicas { routes, links, has_failure, .. } = state;
-        let (own, cluster) =
-            (routes.member_named(&endpoint.welcome.name)?, endpoint.welcome.cluster?);
+        // Until the cluster is known, a member's address could lead to another one.
+        self.identity.cluster.get()?;
+        let own = routes.member_named(&endpoint.welcome.name)?;
         let replicas = routes.replicas(token.slot());
         if replicas.contains(&own) {
             return None;
@@ -154,27 +155,24 @@ impl Pool {
         replicas.iter().copied().filter(is_near).find(|at| {
             let link = &mut links[*at];
             if let Some(connection) = link.usable() {
-                let is_same_cluster = connection.welcome.cluster == Some(cluster);
-                return is_same_cluster && !connection.is_silent_for(SILENCE_MAX);
+                return !connection.is_silent_for(SILENCE_MAX);
             }
             if !link.is_dialling && !link.is_avoided() {
                 *has_failure |= link.connection.take().is_some();
                 link.is_dialling = true;
-                self.dial_replica(*at, routes.nodes[*at].addr.to_string(), cluster);
+                self.dial_replica(*at, routes.nodes[*at].addr.to_string());
             }
             false
         })
     }
 
-    fn dial_replica(self: &Arc<Self>, at: usize, addr: String, cluster: ClusterId) {
+    fn dial_replica(self: &Arc<Self>, at: usize, addr: String) {
         let (replicas, identity) = (Arc::downgrade(&self.replicas), Arc::clone(&self.identity));
         let timeouts = self.timeouts;
         let no_endpoint = self.len();
         let dialling = async move {
-            // From this client's network, a member's address may lead to another cluster.
             let opened = dial(&addr, &identity, timeouts.dial).await.ok();
-            let opened =
-                opened.filter(|it| it.welcome.serving && it.welcome.cluster == Some(cluster));
+            let opened = opened.filter(|it| it.welcome.serving);
             let Some(replicas) = replicas.upgrade() else { return };
             let mut state = lock(&replicas);
             let Some(link) = state.links.get_mut(at).filter(|it| it.is_dialling) else { return };
@@ -264,10 +262,8 @@ impl Follower {
         routes.update_from_ring(&self.ring.as_ref()?.0, &members);
         links.resize_with(routes.nodes.len(), Link::default);
         for (at, link) in links.iter_mut().enumerate() {
-            let is_of_cluster =
-                |it: &Arc<Connection>| it.welcome.cluster == endpoint.welcome.cluster;
             let is_up = routes.members.contains(&at) && routes.nodes[at].up;
-            if !is_up || !link.connection.as_ref().is_none_or(is_of_cluster) {
+            if !is_up {
                 *link = Link::default();
             }
         }
