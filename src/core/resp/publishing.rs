@@ -11,7 +11,7 @@ use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::ring::Feature;
 use crate::wire::{
     CHANNEL_BYTES_MAX, Denial, FailureReason, KeyEvent, Notification, Publish, RequiredRole,
-    Response, Scope,
+    Response, Scope, bucket_of_channel,
 };
 
 /// The channels of Sentinel whose names begin with no sign.
@@ -39,6 +39,12 @@ pub fn check(settings: &Settings, role: RequiredRole, scope: Scope<'_>) -> Resul
     checked.map_err(|denial| refusal(Response::Failure(FailureReason::Forbidden(denial))))
 }
 
+/// Whether the client may know of a channel, whose name may be that of a key.
+pub fn may_see(settings: &Settings, channel: &[u8]) -> bool {
+    bucket_of_channel(channel, settings.redis())
+        .is_none_or(|bucket| check(settings, RequiredRole::Read, Scope::Bucket(&bucket)).is_ok())
+}
+
 /// Refuses a message that no client may publish.
 pub fn check_message(channel: &[u8], message: &[u8]) -> Result<(), Reply> {
     if channel.len() > CHANNEL_BYTES_MAX || message.len() > VALUE_BYTES_MAX {
@@ -58,16 +64,21 @@ pub fn check_message(channel: &[u8], message: &[u8]) -> Result<(), Reply> {
 
 /// Has a message sent when its command has ended. Returns the number of its subscribers on this node.
 pub fn publish(settings: &mut Settings, channel: Bytes, message: Bytes) -> Result<usize, Reply> {
-    check(settings, RequiredRole::Write, Scope::Bucket(&settings.bucket))?;
+    // A message on a channel of notifications is one of their bucket, whichever the client has selected.
+    let notified = bucket_of_channel(&channel, settings.redis());
+    // Earlier releases cannot read the ID, by which it reaches all who may read that bucket.
+    let event_id = (notified.is_some() && settings.has(Feature::RedisSettings)).then_some(0);
+    let bucket = notified.unwrap_or_else(|| settings.bucket.clone());
+    check(settings, RequiredRole::Write, Scope::Bucket(&bucket))?;
     check_message(&channel, &message)?;
     settings.discovery.check_not_left()?;
     if !settings.has(Feature::Types) {
         return Err(not_switched(settings));
     }
     let publish = Publish {
-        bucket: settings.bucket.clone(),
+        bucket,
         crosses_buckets: check(settings, RequiredRole::Write, Scope::AllBuckets).is_ok(),
-        event_id: None,
+        event_id,
         channel,
         message,
     };

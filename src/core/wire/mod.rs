@@ -86,7 +86,7 @@ pub use messages::peer::*;
 pub use messages::relay::{RECIPIENTS_MAX, Recipient, Relay, RelayRef, Relayed};
 pub use messages::table::*;
 pub use pubsub::notification::{
-    EVENT_CHANNEL_PREFIX, KeyEvent, Notification, names_events_that_are_off,
+    EVENT_CHANNEL_PREFIX, KeyEvent, Notification, bucket_of_channel, names_events_that_are_off,
 };
 pub use pubsub::publish::{CHANNEL_BYTES_MAX, Publish};
 pub use requests::operation::{Action, Operation};

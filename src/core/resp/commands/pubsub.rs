@@ -125,14 +125,15 @@ pub fn pubsub(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     };
     Ok(Step::Ask(
         Request::Cluster(ClusterRequest::Activity(query)),
-        Box::new(move |answer, _| {
+        Box::new(move |answer, settings| {
             let Response::ClusterAnswer(ClusterAnswer::Activity(activity)) = answer else {
                 return Err(refusal(answer));
             };
             if activity.is_incomplete {
                 return Err(Reply::error("too many names for one reply; narrow the pattern"));
             }
-            let found = activity.subscriptions;
+            let mut found = activity.subscriptions;
+            found.retain(|name, _| publishing::may_see(settings, name));
             let counted = |name: Bytes| {
                 let count = found.get(&name).map_or(0, |it| *it as i64);
                 [Reply::Bulk(name), Reply::Number(count)]

@@ -208,7 +208,7 @@ fn published(
     settings: &mut Settings,
 ) -> CommandResult {
     let mut messages = messages.into_iter();
-    // The script has checked the messages, so only a client that may not write is refused.
+    // The script has checked the messages, so only a client without the rights is refused.
     let Err(error) =
         messages.try_for_each(|(channel, it)| publish(settings, channel, it).map(drop))
     else {

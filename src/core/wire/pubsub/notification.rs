@@ -8,7 +8,7 @@ use bytes::Bytes;
 use siphasher::sip::SipHasher13;
 
 use crate::key::{Key, is_bucket_name};
-use crate::ring::{EventClasses, Policies};
+use crate::ring::{EventClasses, Policies, RedisSettings};
 use crate::wire::Publish;
 
 /// How the channels of all notifications begin.
@@ -130,6 +130,19 @@ impl Notification {
     }
 }
 
+/// The bucket whose notifications a channel carries, if it is such a channel.
+pub fn bucket_of_channel(channel: &[u8], redis: &RedisSettings) -> Option<String> {
+    let rest = [KEYSPACE_PREFIX, KEYEVENT_PREFIX]
+        .iter()
+        .find_map(|it| channel.strip_prefix(it.as_bytes()))?;
+    let rest = String::from_utf8_lossy(rest);
+    let (database, _) = rest.split_once("__:")?;
+    match database.strip_prefix(BUCKET_PREFIX) {
+        Some(bucket) => is_bucket_name(bucket.as_bytes()).then(|| bucket.to_owned()),
+        None => redis.bucket_of(database.parse().ok()?),
+    }
+}
+
 /// Whether a channel or a pattern is for notifications, and these policies send none that it names.
 pub fn names_events_that_are_off(name: &[u8], policies: &Policies) -> bool {
     let begins = |prefix: &str| name.starts_with(prefix.trim_end_matches('@').as_bytes());
@@ -139,13 +152,9 @@ pub fn names_events_that_are_off(name: &[u8], policies: &Policies) -> bool {
         Some([b'*', ..]) => EventClasses::CHANNELS,
         _ => return false,
     };
+    let bucket = bucket_of_channel(name, policies.redis());
     let name = String::from_utf8_lossy(name);
-    let (start, last) = name.split_once("__:").unwrap_or_default();
-    let database = start.split_once('@').unwrap_or_default().1;
-    let bucket = match database.strip_prefix(BUCKET_PREFIX) {
-        Some(bucket) => is_bucket_name(bucket.as_bytes()).then(|| bucket.to_owned()),
-        None => database.parse().ok().and_then(|number| policies.redis().bucket_of(number)),
-    };
+    let (_, last) = name.split_once("__:").unwrap_or_default();
     let classes = bucket.map_or_else(|| policies.all_events(), |it| policies.events_of(&it));
     let event = KeyEvent::named(last.as_bytes()).filter(|_| channels == EventClasses::KEYEVENT);
     !classes.meets(channels) || !classes.meets(event.map_or(EventClasses::EVENTS, KeyEvent::class))
