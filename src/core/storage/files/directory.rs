@@ -6,7 +6,7 @@
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind, Seek};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
 use thiserror::Error;
@@ -59,6 +59,14 @@ pub(in crate::storage) struct Directory {
     pub(super) reserves: bool,
     /// The number of fsyncs since the last segment was created.
     pub(super) syncs: Arc<AtomicU64>,
+    pub(super) quota: Arc<Quota>,
+}
+
+/// What the trial allocations in a directory have shown (`free_space`).
+#[derive(Debug, Default)]
+pub(super) struct Quota {
+    pub(super) has_tried: AtomicBool,
+    pub(super) was_met: AtomicBool,
 }
 
 impl Directory {
@@ -79,6 +87,7 @@ impl Directory {
             making: Arc::default(),
             reserves: false,
             syncs: Arc::default(),
+            quota: Arc::default(),
         };
         // Only under the lock is it certain that no other process is still writing these files.
         directory.remove_unfinished().map_err(failed)?;

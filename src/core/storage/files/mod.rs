@@ -7,6 +7,7 @@
 pub(super) mod contents;
 pub(super) mod directory;
 pub(super) mod disk;
+mod free_space;
 pub(super) mod index_files;
 pub(super) mod lock;
 pub(super) mod memory;

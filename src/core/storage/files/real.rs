@@ -12,14 +12,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
 
 use super::directory::{Directory, DirectoryError, sync_directory};
-use super::disk::{FileChange, another_length, nearly_full};
+use super::disk::{FileChange, another_length};
 use super::index_files::IndexFiles;
 use super::open_files::OpenFiles;
 use super::page_cache::{ReadJob, fill_if_cached, is_in_memory};
 use super::real_index_files::RealFiles;
 use super::zeros::ZEROS;
 use crate::storage::{
-    Disk, DiskRead, Examine, FileName, MakeHandle, MetaFiles, ReadTicket, SyncHandle, free_bytes,
+    Disk, DiskRead, Examine, FileName, MakeHandle, MetaFiles, ReadTicket, SyncHandle,
 };
 
 /// The size of the buffer through which segments are read ahead.
@@ -310,13 +310,6 @@ impl MakeHandle for RealMake {
 }
 
 impl Directory {
-    pub(super) fn check_free_space(&self, bytes: u64) -> io::Result<()> {
-        match free_bytes(&self.path) {
-            Some(free) if free < bytes => Err(nearly_full(free, bytes)),
-            Some(_) | None => Ok(()),
-        }
-    }
-
     fn make_zeros(&self, name: &str, len: u64, spare: u64) -> io::Result<()> {
         match fs::metadata(self.path.join(name)) {
             // An earlier attempt may have failed between the rename and the fsync of the directory.
@@ -326,7 +319,7 @@ impl Directory {
             Err(error) => return Err(error),
         }
         if spare > 0 {
-            self.check_free_space(len + spare)?;
+            self.check_free_space_and_quota(len + spare)?;
         }
         // About `len` bytes were written since the last segment was created, so this gives the
         // bytes per fsync. Before the first segment the count is 0, and zeros are written.
