@@ -73,6 +73,7 @@ pub(crate) fn operation(
         key: key.clone(),
         conditions: renew.conditions,
         has_context: !renew.only.is_empty(),
+        expires_at: renew.deadline_at(now_ms),
         write: WriteSummary::of_renewal(chosen.strict),
     };
     let operation = Operation::new(key, Action::Renew(renew))
@@ -87,6 +88,7 @@ pub(crate) struct RenewalSummary {
     key: Key,
     conditions: Conditions,
     has_context: bool,
+    expires_at: Option<u64>,
     write: WriteSummary,
 }
 
@@ -110,7 +112,7 @@ impl RenewalSummary {
                 set(response.headers_mut(), "ringdove-fallbacks", fallbacks);
                 set(response.headers_mut(), "ringdove-needed", needed);
                 set_short(response.headers_mut(), reply.is_short());
-                Ok(response)
+                Ok(writes::with_deadline(response, self.expires_at))
             }
             RenewResponse::NotFound => {
                 let (which, hint) = match self.has_context {

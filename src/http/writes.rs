@@ -219,6 +219,14 @@ pub(super) fn operation_of(text: &str) -> Result<u128, Problem> {
     Ok(hasher.finish128().as_u128())
 }
 
+/// Adds when a value that was written expires, if it does. A TTL such as `30M` is easily mistyped.
+pub(crate) fn with_deadline(mut response: FullResponse, expires_at: Option<u64>) -> FullResponse {
+    if let Some(at) = expires_at {
+        set(response.headers_mut(), "ringdove-expires-at", render::words::time(at));
+    }
+    response
+}
+
 /// What must be remembered of a write in order to render its response.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct WriteSummary {

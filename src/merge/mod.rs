@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 pub(crate) use self::changes::changes;
 use self::json::Json;
-pub(crate) use self::union::Conflict;
+pub(crate) use self::union::{Conflict, Lists};
 use crate::wire::{Ancestry, ShownValue};
 
 /// Why siblings were not merged.
@@ -36,16 +36,20 @@ pub(crate) fn union_of(siblings: &[Bytes], base: Option<&[u8]>) -> Result<Bytes,
 }
 
 /// The three-way merge of siblings with a given ancestor.
-pub(crate) fn merge_with(siblings: &[Bytes], base: &[u8]) -> Result<Bytes, MergeError> {
+pub(crate) fn merge_with(
+    siblings: &[Bytes],
+    base: &[u8],
+    lists: Lists,
+) -> Result<Bytes, MergeError> {
     let documents = read_siblings(siblings)?;
-    let merged =
-        union::exact(Some(&read_ancestor(base)?), &documents).map_err(MergeError::Conflicts)?;
+    let merged = union::three_way(Some(&read_ancestor(base)?), &documents, lists)
+        .map_err(MergeError::Conflicts)?;
     Ok(written(&merged, &documents, siblings))
 }
 
 /// The three-way merge of siblings with the ancestors from their history. It adds one sibling after
 /// the other, because each may share a later ancestor with some earlier one than with all.
-pub(crate) fn merge_by_history(ancestry: &Ancestry) -> Result<Bytes, MergeError> {
+pub(crate) fn merge_by_history(ancestry: &Ancestry, lists: Lists) -> Result<Bytes, MergeError> {
     let siblings = Vec::from_iter(ancestry.siblings.iter().map(|it| it.bytes.clone()));
     let documents = read_siblings(&siblings)?;
     let bases = match &ancestry.merge_bases[..] {
@@ -56,13 +60,15 @@ pub(crate) fn merge_by_history(ancestry: &Ancestry) -> Result<Bytes, MergeError>
     if let [Some(ancestors), others @ ..] = bases
         && others.iter().all(|it| it.as_ref() == Some(ancestors))
     {
-        let merged = union::exact(base_of(ancestors)?.as_ref(), &documents);
+        let merged = union::three_way(base_of(ancestors)?.as_ref(), &documents, lists);
         return Ok(written(&merged.map_err(MergeError::Conflicts)?, &documents, &siblings));
     }
     let mut merged = documents.first().ok_or(MergeError::NoAncestor)?.clone();
     for (at, ancestors) in (1..documents.len()).zip(bases) {
         let base = base_of(ancestors.as_deref().ok_or(MergeError::NoAncestor)?)?;
-        let with = |earlier: Json| union::exact(base.as_ref(), &[earlier, documents[at].clone()]);
+        let with = |earlier: Json| {
+            union::three_way(base.as_ref(), &[earlier, documents[at].clone()], lists)
+        };
         merged = with(merged).map_err(|mut conflicts| {
             let pairs = Vec::from_iter(documents[..at].iter().map(|it| with(it.clone()).err()));
             for conflict in &mut conflicts {

@@ -53,9 +53,13 @@ pub(crate) fn union(base: Option<&Json>, siblings: &[Json]) -> Result<Json, Vec<
 }
 
 /// The three-way merge of siblings, or every conflict between them. `base` is `None` if their writers
-/// had seen no value. Unlike in a [`union`], lists can conflict.
-pub(super) fn exact(base: Option<&Json>, siblings: &[Json]) -> Result<Json, Vec<Conflict>> {
-    without_conflicts(merge(Base::Known(base), siblings, Lists::Exact))
+/// had seen no value.
+pub(super) fn three_way(
+    base: Option<&Json>,
+    siblings: &[Json],
+    lists: Lists,
+) -> Result<Json, Vec<Conflict>> {
+    without_conflicts(merge(Base::Known(base), siblings, lists))
 }
 
 /// One ancestor for a merge whose writers had all seen these siblings. Where those conflict, it has a
@@ -79,11 +83,14 @@ fn without_conflicts(
 
 /// How lists are merged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Lists {
+pub(crate) enum Lists {
     /// As sets.
     United,
     /// With their repetitions and their order, as in [`lists`].
     Exact,
+    /// The same, but all additions at one place are kept. Lists that still conflict are merged as sets.
+    #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the command offers it"))]
+    KeepingAdditions,
 }
 
 /// One sibling at a path: its index, and its value there if it has one.
@@ -125,7 +132,9 @@ impl Merge {
         let merged = match (base, self.lists) {
             _ if objects => Some(self.object(base, &changed)),
             _ if !are_lists => None,
-            (Base::Known(before), Lists::Exact) => self.exact_list(items(before), &changed),
+            (Base::Known(before), Lists::Exact | Lists::KeepingAdditions) => {
+                self.exact_list(items(before), &changed)
+            }
             _ => Some(list(base, &changed)),
         };
         merged.or_else(|| {
@@ -159,7 +168,12 @@ impl Merge {
             Vec::from_iter(all.iter().map(|it| Vec::from_iter(it.iter().filter_map(aligned))));
         let has_id = |item: &Json| get(item, ID).is_some_and(|id| objects.contains_key(id));
         let sides = Vec::from_iter(all[1..].iter().map(Vec::as_slice));
-        let order = lists::merge(&all[0], &sides, has_id)?;
+        let order = match self.lists {
+            Lists::KeepingAdditions => {
+                lists::merge(&all[0], &sides, |_| true).unwrap_or_else(|| united(&all[0], &sides))
+            }
+            Lists::Exact | Lists::United => lists::merge(&all[0], &sides, has_id)?,
+        };
         let mut merged = Vec::new();
         for item in order {
             match get(&item, ID).and_then(|id| objects.get_mut(id)) {
@@ -233,21 +247,25 @@ fn items(value: Option<&Json>) -> &[Json] {
     }
 }
 
-/// The union of lists, without the elements of the ancestor that any sibling removed.
+/// The union of the siblings' lists.
 fn list(base: Base<'_>, sides: &[Side<'_>]) -> Json {
-    let before: BTreeSet<&Json> = match base {
-        Base::Known(base) => items(base).iter().collect(),
-        Base::Unknown => BTreeSet::new(),
+    let before = match base {
+        Base::Known(base) => items(base),
+        Base::Unknown => &[],
     };
+    Json::List(united(before, &Vec::from_iter(sides.iter().map(|(_, side)| items(*side)))))
+}
+
+/// The union of lists, without the elements of the ancestor that any of them has removed.
+fn united(base: &[Json], sides: &[&[Json]]) -> Vec<Json> {
+    let before = BTreeSet::from_iter(base);
     let mut removed: BTreeSet<&Json> = BTreeSet::new();
-    for (_, side) in sides {
-        let here: BTreeSet<&Json> = items(*side).iter().collect();
-        removed.extend(before.difference(&here));
+    for side in sides {
+        removed.extend(before.difference(&BTreeSet::from_iter(*side)));
     }
     let mut seen: BTreeSet<&Json> = BTreeSet::new();
-    let all = sides.iter().flat_map(|(_, side)| items(*side));
-    let kept = all.filter(|item| !removed.contains(item) && seen.insert(item));
-    Json::List(kept.cloned().collect())
+    let all = sides.iter().copied().flatten();
+    all.filter(|item| !removed.contains(item) && seen.insert(item)).cloned().collect()
 }
 
 /// One step of a path: `.name`, or `["any name"]`.
@@ -270,6 +288,26 @@ mod tests {
 
     fn json(text: &str) -> Json {
         Json::read(text.as_bytes()).expect("JSON")
+    }
+
+    fn exact(base: Option<&Json>, siblings: &[Json]) -> Result<Json, Vec<Conflict>> {
+        three_way(base, siblings, Lists::Exact)
+    }
+
+    #[test]
+    fn additions_at_one_place_can_be_kept_without_undoing_a_removal() {
+        for (base, sides, expected) in [
+            ("[1,2]", ["[2,3]", "[1,2,4]"], "[2,3,4]"),
+            ("[1,1,2]", ["[1,1,2,3]", "[1,1,2,4]"], "[1,1,2,3,4]"),
+            ("[1,2]", ["[1,3]", "[1,4]"], "[1,3,4]"),
+        ] {
+            let sides = sides.map(json);
+            assert!(exact(Some(&json(base)), &sides).is_err());
+            assert_eq!(
+                three_way(Some(&json(base)), &sides, Lists::KeepingAdditions),
+                Ok(json(expected))
+            );
+        }
     }
 
     fn merged(base: Option<&str>, siblings: &[&str]) -> String {

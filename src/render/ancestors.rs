@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::paint::Paint;
 use super::values::{LiveValue, ValueJson};
 use super::words::{preview, time, wrapped};
-use crate::merge::{MergeError, changes, merge_by_history};
+use crate::merge::{Lists, MergeError, changes, merge_by_history};
 use crate::wire::Ancestry;
 
 /// What the sibling with an index has changed since the common ancestor. If it shares a later ancestor
@@ -78,7 +78,7 @@ fn ancestor_form(ancestry: &Ancestry) -> Option<impl Serialize + use<>> {
         dot: it.dot.to_string(),
         changes: changes_of(ancestry, index),
     });
-    let merged = merge_by_history(ancestry);
+    let merged = merge_by_history(ancestry, Lists::Exact);
     Some(AncestorJson {
         values: ancestors.iter().map(|it| LiveValue::from(it).into()).collect(),
         sides: sides.collect(),

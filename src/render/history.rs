@@ -122,6 +122,8 @@ fn version_form(version: &KeyVersion) -> impl Serialize + use<> {
         dot: String,
         change: &'static str,
         live: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        based_on: Option<String>,
         #[serde(flatten)]
         cell: CellJson,
         bytes: u64,
@@ -145,6 +147,7 @@ fn version_form(version: &KeyVersion) -> impl Serialize + use<> {
         dot: version.place.dot.to_string(),
         change: version.kind.name(),
         live: version.is_live,
+        based_on: version.based_on.map(|dot| dot.to_string()),
         cell: CellJson::new(member, content.as_ref(), version.expires_at),
         bytes: version.bytes,
     }

@@ -56,7 +56,7 @@ pub(crate) use placement::{json_with_placement, members_json};
 pub(crate) use plan::{COPY_RATE, Volume, plan_json, plan_text};
 pub(crate) use plan_id::{basis_of, plan_id};
 pub(crate) use policies::{
-    buckets_json, policies_json, policies_text, policy_command, redis_settings_text,
+    buckets_json, dropped_flags, policies_json, policies_text, policy_command, redis_settings_text,
 };
 pub(crate) use rebalancing::{RemainingWork, aborted_copies_text, bars, changed_text};
 pub(crate) use renewals::{parse_conditions, renewed_json, unmet_conditions};
@@ -68,9 +68,9 @@ pub(crate) use transactions::{StepResult, committed_json};
 #[cfg(feature = "http")]
 pub(crate) use values::get_json;
 pub(crate) use values::{
-    LiveValue, NumberedValues, get_form, key_argument, key_command, pick_first_command,
-    put_command, put_command_with, put_json, resolve_command, siblings_lines, state_form,
-    versioned_get_json, versioned_put_json, with_version,
+    LiveValue, NumberedValues, bucket_hint, get_form, key_argument, key_command, lookalike,
+    pick_first_command, put_command, put_command_with, put_json, resolve_command, siblings_lines,
+    state_form, versioned_get_json, versioned_put_json, with_version,
 };
 pub(crate) use watches::{feed_json, feed_text, state_json, state_line};
 

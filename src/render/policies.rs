@@ -126,20 +126,32 @@ pub(crate) fn buckets_json(
     })))
 }
 
-/// The command that sets this policy.
-pub(crate) fn policy_command(pattern: &BucketPattern, policy: &BucketPolicy) -> String {
+/// The flags that set this policy, each with its value.
+fn flags_of(policy: &BucketPolicy) -> Vec<String> {
     let levels = [("read", policy.read_level), ("write", policy.write_level)];
     let levels = levels.into_iter().filter(|(_, level)| *level != Level::default());
-    let mut flags =
-        String::from_iter(levels.map(|(name, level)| format!(" --{name}-level {level}")));
-    flags.extend(options(policy).map(|name| format!(" --{name}")));
-    flags.extend(policy.ttl_ms.map(|ms| format!(" --ttl {}", ttl(ms))));
-    flags.extend(
-        coordinator(policy).into_iter().chain(history(policy)).map(|it| format!(" --{it}")),
-    );
+    let mut flags = Vec::from_iter(levels.map(|(name, level)| format!("--{name}-level {level}")));
+    flags.extend(options(policy).map(|name| format!("--{name}")));
+    flags.extend(policy.ttl_ms.map(|ms| format!("--ttl {}", ttl(ms))));
+    flags
+        .extend(coordinator(policy).into_iter().chain(history(policy)).map(|it| format!("--{it}")));
     if !policy.events.is_none() {
-        flags += &format!(" --events {}", shell::quote(policy.events.to_string()));
+        flags.push(format!("--events {}", shell::quote(policy.events.to_string())));
     }
+    flags
+}
+
+/// The flags of an old policy that the new one has with no value at all.
+pub(crate) fn dropped_flags(old: &BucketPolicy, new: &BucketPolicy) -> Vec<String> {
+    let kept = flags_of(new);
+    let is_kept =
+        |flag: &String| kept.iter().any(|it| it.split(' ').next() == flag.split(' ').next());
+    flags_of(old).into_iter().filter(|flag| !is_kept(flag)).collect()
+}
+
+/// The command that sets this policy.
+pub(crate) fn policy_command(pattern: &BucketPattern, policy: &BucketPolicy) -> String {
+    let flags = String::from_iter(flags_of(policy).iter().map(|flag| format!(" {flag}")));
     let name = shell::quote(pattern.as_str());
     // The command would take a name that begins with a dash for a flag.
     match pattern.as_str().starts_with('-') {

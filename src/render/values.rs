@@ -86,6 +86,21 @@ pub(crate) fn key_command(verb: &str, key: &Key, flags: &str) -> String {
     command_with_key(verb, (key.bucket(), key.key()), "", flags)
 }
 
+/// The key that is shown with the same name as this one of the default bucket, if there is one.
+pub(crate) fn lookalike(key: &Key) -> Option<Key> {
+    let (bucket, name) = std::str::from_utf8(key.key()).ok()?.split_once('/')?;
+    Key::new(bucket, name.as_bytes()).ok().filter(|_| key.bucket() == DEFAULT_BUCKET)
+}
+
+/// Says how to name the [`lookalike`] of a key.
+pub(crate) fn bucket_hint(key: &Key) -> Option<String> {
+    let other = lookalike(key)?;
+    let words = format!("{} {}", shell::quote(other.key()), shell::option("-b", other.bucket()));
+    Some(format!(
+        "{key} is the whole name of a key in the bucket default; to name a bucket, write `{words}`"
+    ))
+}
+
 /// The command that writes a value to a key. `value` must already be quoted for a shell.
 pub(crate) fn put_command(key: &Key, value: &str) -> String {
     put_command_with(key, value, "")

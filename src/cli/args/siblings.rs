@@ -77,7 +77,7 @@ Examples:
 const RESOLVE_USAGE: &str = "\
 ringdove siblings resolve [OPTIONS] <KEY> --pick <N|DOT|latest>
        ringdove siblings resolve [OPTIONS] <KEY> --value <VALUE|->
-       ringdove siblings resolve [OPTIONS] <KEY> --merge <json|json-union>
+       ringdove siblings resolve [OPTIONS] <KEY> --merge <json|json-lists|json-union>
        ringdove siblings resolve [OPTIONS] <KEY> --edit
        ringdove siblings resolve [OPTIONS] <KEY> --edited <FILE>
        ringdove siblings resolve [OPTIONS] <--all|--prefix <PREFIX>> <--merge <HOW>|--pick latest>";
@@ -103,6 +103,8 @@ have, so never if one of them has no TTL. --ttl and --no-ttl choose otherwise.
 --merge json is a three-way merge with the common ancestor, from the bucket's history or from
 --base. What one side has removed stays removed. Where two sides have changed a field or a place
 in a list differently, it names the places, writes nothing and exits with 4.
+
+--merge json-lists is the same, but keeps all that the sides have added to a list.
 
 --merge json-union needs no ancestor. It merges objects member by member, and unites lists. Where
 values contradict each other, it names the places, writes nothing and exits with 4.
@@ -158,7 +160,12 @@ pub(crate) struct ResolveArgs {
     #[arg(long, value_name = "VALUE|-", allow_hyphen_values = true)]
     pub value: Option<OsString>,
     /// Merge JSON: the changes of each value, or all that any has
-    #[arg(long, value_enum, value_name = "json|json-union", hide_possible_values = true)]
+    #[arg(
+        long,
+        value_enum,
+        value_name = "json|json-lists|json-union",
+        hide_possible_values = true
+    )]
     pub merge: Option<MergeKind>,
     /// Merge the values by hand, in an editor
     #[arg(long)]
@@ -186,6 +193,8 @@ pub(crate) struct ResolveArgs {
 pub(crate) enum MergeKind {
     /// The three-way merge of JSON values.
     Json,
+    /// The same, which also keeps different additions to one list.
+    JsonLists,
     /// The union of JSON values.
     JsonUnion,
 }

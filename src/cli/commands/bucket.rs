@@ -112,6 +112,13 @@ async fn change(
         );
     }
     // `set` drops the flags that it is not given, which is easy to overlook.
+    let mut earlier = Policies::default();
+    before.iter().for_each(|(other, old)| earlier.set(other, Some(*old)));
+    let dropped =
+        earlier.of(pattern.as_str()).zip(policy).map(|(old, new)| render::dropped_flags(old, &new));
+    if let Some(dropped) = dropped.filter(|it| !it.is_empty()) {
+        output.note(&format!("{pattern} no longer has {}", render::words::list(&dropped)));
+    }
     if let Some((_, old)) =
         before.iter().find(|(other, old)| other == pattern && Some(*old) != policy)
     {

@@ -39,7 +39,8 @@ pub(crate) async fn history(
     };
     if page.versions.is_empty() {
         let next = "check the key, and its bucket";
-        return Err(CliError::new(Exit::NotFound, format!("{key} has no versions"), range, next));
+        return Err(CliError::new(Exit::NotFound, format!("{key} has no versions"), range, next)
+            .naming_bucket_of(&key));
     }
     output.print(render::versions_text(&page.versions, output.width, output.paint));
     if let Some(next) = page.next {

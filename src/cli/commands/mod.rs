@@ -52,7 +52,7 @@ pub(super) fn run(
     command: &Command,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    match command {
+    let ended = match command {
         Command::Start(args) => start::start(common, args, output),
         Command::Demo(args) => demo::demo(common, args, output),
         #[cfg(feature = "http")]
@@ -60,7 +60,11 @@ pub(super) fn run(
         Command::Lease(args) => rt::block_on(lease::lease(common, args, output)),
         Command::Watch(args) => rt::block_on(watch::watch_while_read(common, args, output)),
         asking => rt::block_on(dispatch(common, asking, output)),
+    };
+    if ended == Ok(Exit::Ok) {
+        ttl::note_long_ttl(command, output);
     }
+    ended
 }
 
 /// Runs any command that ends by itself. The demo's prompt calls this, too.

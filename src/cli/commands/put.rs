@@ -7,7 +7,7 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::requests::serial::{WriteKind, write_if};
-use crate::cli::requests::writes::{note_conflict, value_of, write};
+use crate::cli::requests::writes::{note_conflict, note_lookalike, value_of, write};
 
 /// Writes one key, or many with `--lines`.
 pub(crate) async fn put(
@@ -42,5 +42,6 @@ pub(crate) async fn put(
     let request = request.consistency(args.level.with(args.options));
     let done = write(&key, request, args.wait.stable(), output, "written").await?;
     note_conflict(&key, &done, output);
+    note_lookalike(common, &client, &key, output).await;
     Ok(Exit::Ok)
 }

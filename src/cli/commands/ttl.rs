@@ -5,7 +5,10 @@
 use std::time::{Duration, SystemTime};
 
 use crate::cli::args::expiry::Expiry;
-use crate::cli::args::{Common, ExpireArgs, Format, PersistArgs, RenewArgs};
+use crate::cli::args::{
+    BucketCommand, Command, Common, ExpireArgs, Format, LeaseArgs, LeaseCommand, PersistArgs,
+    PolicyArgs, RenewArgs, SiblingsArgs, SiblingsCommand,
+};
 use crate::cli::connection::{connect, context_of, key_error, named_key};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -34,6 +37,28 @@ pub(crate) async fn persist(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     renew(common, &args.renew, None, output).await
+}
+
+/// Names the deadline if a command has given a TTL of a month or more. `30M` is 30 months, and easily
+/// typed for 30 minutes.
+pub(super) fn note_long_ttl(command: &Command, output: &mut Output) {
+    /// A month as the parser counts it.
+    const MONTH: Duration = Duration::from_secs(2_630_016);
+    let ttl = match command {
+        Command::Put(args) => args.ttl,
+        Command::Expire(args) => args.ttl,
+        Command::Transact(args) => args.ttl,
+        Command::Bucket(PolicyArgs { command: BucketCommand::Set(args) }) => args.ttl,
+        Command::Siblings(SiblingsArgs { command: SiblingsCommand::Resolve(args) }) => args.ttl,
+        Command::Lease(LeaseArgs { command: LeaseCommand::Acquire(args) }) => Some(args.ttl.ttl),
+        Command::Lease(LeaseArgs { command: LeaseCommand::Renew { ttl, .. } }) => Some(ttl.ttl),
+        _ => None,
+    };
+    if let Some(ttl) = ttl.filter(|ttl| *ttl >= MONTH) {
+        let months = words::count(ttl.as_secs() / MONTH.as_secs(), "month", "months");
+        let at = words::time(Expiry::After(ttl).deadline());
+        output.note(&format!("the TTL is about {months}: counted from now, it expires at {at}"));
+    }
 }
 
 async fn renew(
@@ -93,7 +118,8 @@ async fn renew(
             format!("{key} has no value"),
             "nothing was changed",
             format!("write it: {}", render::put_command(&key, "VALUE")),
-        )),
+        )
+        .naming_bucket_of(&key)),
         RenewResponse::ConditionNotMet => Err(CliError::new(
             Exit::ConditionNotMet,
             format!("{key} {}", render::unmet_conditions(conditions)),

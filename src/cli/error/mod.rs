@@ -62,6 +62,12 @@ impl CliError {
         CliError::new(Exit::Usage, what, "nothing was sent", next)
     }
 
+    /// Adds which bucket was used, if the name of a key that was not found seems to begin with another.
+    pub(crate) fn naming_bucket_of(mut self, key: &crate::key::Key) -> Self {
+        self.lines.extend(crate::render::bucket_hint(key));
+        self
+    }
+
     /// A failure on this machine, for example of a file or a pipe.
     pub(crate) fn io(what: impl std::fmt::Display, error: &io::Error, state: &str) -> Self {
         let next = match error.kind() {

@@ -59,6 +59,7 @@ pub(crate) fn not_found(key: &Key, got: &GetResponse) -> CliError {
         format!("nothing was changed; {said}"),
         format!("write it: {}", render::put_command(key, "VALUE")),
     )
+    .naming_bucket_of(key)
 }
 
 /// Whether a plain read has found a counter. Its sum is the only value that comes without a

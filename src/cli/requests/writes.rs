@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::cli::args::Format;
-use crate::cli::connection::key_error;
+use crate::cli::args::{Common, Format};
+use crate::cli::connection::{Client, key_error, request_timeout};
 use crate::cli::error::{CliError, explained};
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -17,7 +17,7 @@ use crate::cli::words::{self, count};
 use crate::client::{NotStable, PutRequest, PutResponse, RequestError};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::shell;
-use crate::wire::Outcome;
+use crate::wire::{Consistency, Level, Outcome, Source};
 
 /// Sends a write, waits until every replica has it if that was requested, and reports the outcome.
 pub(crate) async fn write(
@@ -95,6 +95,38 @@ pub(crate) fn note_conflict(key: &Key, done: &PutResponse, output: &mut Output) 
     if done.siblings > 1 && output.format == Format::Table {
         let explain = output.advice.complete(&key_command("explain", key, ""));
         output.note(&format!("{key} has {} conflicting values now: {explain}", done.siblings));
+    }
+}
+
+/// Whether a key exists; `None` if a quick read cannot tell. It only serves a note, which must not
+/// hold up the write or fail it.
+pub(crate) async fn exists(
+    common: &Common,
+    client: &Client,
+    key: &Key,
+    terms: Consistency,
+) -> Option<bool> {
+    match client.get(key).consistency(terms).timeout(request_timeout(common) / 5).await {
+        Ok(got) if got.is_missing() => {
+            (!got.is_short() && got.source == Source::Owners).then_some(false)
+        }
+        Ok(_) => Some(true),
+        Err(_) => None,
+    }
+}
+
+/// Notes which bucket a write has used, if a key of another bucket is shown with the same name.
+pub(crate) async fn note_lookalike(
+    common: &Common,
+    client: &Client,
+    key: &Key,
+    output: &mut Output,
+) {
+    let terms = Consistency { level: Some(Level::One), ..Consistency::default() };
+    if let Some((other, hint)) = render::lookalike(key).zip(render::bucket_hint(key))
+        && exists(common, client, &other, terms).await == Some(true)
+    {
+        output.note(&hint);
     }
 }
 

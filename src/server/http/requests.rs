@@ -321,8 +321,12 @@ async fn write(
         write.apply_policy(&policy.unwrap_or_default());
     }
     let written = WriteSummary::of(&write);
+    let expires_at =
+        write.ttl.map(|ttl| ttl.deadline.unwrap_or(context.clock.wall_ms().saturating_add(ttl.ms)));
     match ask(context, wire::Request::Put(write)).await {
-        Ok(wire::Response::PutReply(reply)) => Ok(written.answer(reply)),
+        Ok(wire::Response::PutReply(reply)) => {
+            Ok(writes::with_deadline(written.answer(reply), expires_at))
+        }
         Ok(_) => Err(Problem::wrong_answer()),
         Err(problem) => Err(problem.unwrap_or_else(|| written.node_stopped())),
     }

@@ -3,14 +3,15 @@
 mod prefix;
 
 use self::prefix::delete_prefix;
-use crate::cli::args::{Common, DeleteArgs};
+use crate::cli::args::{Common, DeleteArgs, Format};
 use crate::cli::bulk;
 use crate::cli::connection::{connect, context_of, named_key};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
+use crate::cli::render::{bucket_hint, key_command};
 use crate::cli::requests::serial::{WriteKind, write_if};
-use crate::cli::requests::writes::{note_conflict, write};
+use crate::cli::requests::writes::{exists, note_conflict, note_lookalike, write};
 
 /// Deletes one key, or many with `--lines` or `--prefix`.
 pub(crate) async fn delete(
@@ -38,7 +39,10 @@ pub(crate) async fn delete(
     if let Some(condition) = condition {
         return write_if(&key, client.delete(&key), condition, WriteKind::Delete, output).await;
     }
-    let mut request = client.delete(&key).consistency(args.level.with(args.options));
+    let terms = args.level.with(args.options);
+    // The reply to a delete does not tell what it has removed.
+    let existed = exists(common, &client, &key, terms).await;
+    let mut request = client.delete(&key).consistency(terms);
     if let Some(context) = context {
         request = request.context(context);
     }
@@ -47,5 +51,15 @@ pub(crate) async fn delete(
     }
     let done = write(&key, request, args.wait.stable(), output, "deleted").await?;
     note_conflict(&key, &done, output);
+    if done.siblings == 1 && output.format == Format::Table {
+        let explain = output.advice.complete(&key_command("explain", &key, ""));
+        output.note(&format!("{key} still has a value, which the delete had not seen: {explain}"));
+    }
+    if existed == Some(false) {
+        output.note(&format!("{key} had no value, so nothing was removed"));
+        bucket_hint(&key).iter().for_each(|hint| output.note(hint));
+    } else {
+        note_lookalike(common, &client, &key, output).await;
+    }
     Ok(Exit::Ok)
 }

@@ -12,7 +12,7 @@ use crate::cli::render::{self, NumberedValues};
 use crate::cli::requests::past::{is_of, shown_ancestry};
 use crate::cli::requests::reads::{not_found, note_omitted, note_short, read_omitted};
 use crate::key::Key;
-use crate::merge::merge_by_history;
+use crate::merge::{Lists, merge_by_history};
 use crate::wire::{Answer, Consistency, Question};
 
 /// Runs a command about siblings.
@@ -100,8 +100,11 @@ async fn show_one(
     if all > 1 {
         // A merge and an edit begin with the values as they are then, so they discard none unseen.
         let anew = |flags| render::key_command("siblings resolve", &key, flags);
+        let merges =
+            [(Lists::Exact, "--merge json"), (Lists::KeepingAdditions, "--merge json-lists")];
+        let works = |lists| ancestry.as_ref().is_some_and(|it| merge_by_history(it, lists).is_ok());
         let merge =
-            ancestry.filter(|it| merge_by_history(it).is_ok()).map(|_| anew("--merge json"));
+            merges.into_iter().find(|(lists, _)| works(*lists)).map(|(_, flags)| anew(flags));
         let seen = shown.dots();
         let commands = merge.into_iter().chain([
             render::pick_first_command(&key, &seen),

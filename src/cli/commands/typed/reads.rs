@@ -169,7 +169,7 @@ impl<'a> Reader<'a> {
             other => format!("see how to write it: ringdove {} --help", family(other)),
         };
         let what = format!("{} has no value", self.key);
-        CliError::new(Exit::NotFound, what, "nothing was changed", next)
+        CliError::new(Exit::NotFound, what, "nothing was changed", next).naming_bucket_of(&self.key)
     }
 
     fn no_member(&self, name: &[u8]) -> CliError {
@@ -180,5 +180,6 @@ impl<'a> Reader<'a> {
             "nothing was changed",
             format!("see what it has: {}", read_command(&self.key, self.data_type)),
         )
+        .naming_bucket_of(&self.key)
     }
 }

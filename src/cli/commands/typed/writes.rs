@@ -9,6 +9,7 @@ use crate::cli::error::CliError;
 use crate::cli::error::type_names::read_command;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
+use crate::cli::render::bucket_hint;
 use crate::cli::typed::lines::{MemberJson, answer_line};
 use crate::cli::typed::{self, note_short};
 use crate::cli::words::{count, grouped};
@@ -99,6 +100,9 @@ impl<'a> Writer<'a> {
                 format!("{} {} removed\n", output.paint.good("ok"), self.members(removed))
             }
         });
+        if let Some(hint) = bucket_hint(&self.key).filter(|_| removed == 0) {
+            output.note(&hint);
+        }
         Ok(Exit::Ok)
     }
 

@@ -171,6 +171,10 @@ pub struct KeyVersion {
     pub expires_at: Option<u64>,
     /// Whether no later write has replaced it.
     pub is_live: bool,
+    /// The newest earlier version of the same string or member that its writer had seen. Earlier releases
+    /// do not send this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub based_on: Option<Dot>,
 }
 
 /// Some versions of a key, from new to old.

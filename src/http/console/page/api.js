@@ -13,7 +13,7 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {{context: string, values: Value[], omitted: number, short?: boolean, further?: string[]}} Read `further` has the contexts of later pages
  * @typedef {Value & {label: string, live: boolean, via: string, parents: string[], earlier?: string}} Write
  * @typedef {{values: Value[], sides: {dot: string, changes: string[]}[], merged?: string, conflicts: string[]}} Ancestor
- * @typedef {{written_at: string, written_by: string, change: string, live: boolean, data_type?: string, member?: string, member_base64?: string,
+ * @typedef {{written_at: string, written_by: string, dot: string, based_on?: string, change: string, live: boolean, data_type?: string, member?: string, member_base64?: string,
  *   value?: string, value_base64?: string, score?: number | string, bytes: number, expires_at?: string}} Version
  * @typedef {{versions: Version[], next: string, readable_from: string | null}} VersionPage
  * @typedef {{slot: number, owners: string[], reasons: string[], outlook: string[], values: Write[], missing: string[], ancestor?: Ancestor}} Explanation

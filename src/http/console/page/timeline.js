@@ -1,4 +1,4 @@
-// The versions of a key in a bucket with history, each with its difference from the one before.
+// The versions of a key in a bucket with history, each with its difference from the one that its writer had read.
 //
 // Invariant: restoring a version replaces only the writes that are on the screen.
 
@@ -33,7 +33,7 @@ function marked(tag, text, other) {
 /** @type {(version: api.Version, older: api.Version[]) => HTMLElement} */
 function change(version, older) {
   const { member, member_base64, data_type, expires_at } = version;
-  const before = older.find((it) => it.member === member && it.member_base64 === member_base64 && it.data_type === data_type && it.change !== 'ttl');
+  const before = version.based_on === undefined ? undefined : older.find((it) => it.dot === version.based_on);
   const old = before?.change === 'put' && data_type !== 'set' ? textOf(before) : '';
   const name = data_type && html('code', {}, html('bdi', {}, keyText(bytesOf(member, member_base64))));
   const text = textOf(version);

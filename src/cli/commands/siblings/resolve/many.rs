@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::merging::{by_history, reason};
-use super::{LATEST, Replacement, ttl};
+use super::{LATEST, Replacement, confirm_unchanged, ttl};
 use crate::cli::args::expiry::Expiry;
 use crate::cli::args::{Common, Format, MergeKind, ResolveArgs};
 use crate::cli::connection::{Client, connect};
@@ -150,6 +150,9 @@ async fn resolve_one(
     let mut got = read(client, key, args).await?;
     let further = read_omitted(client, key, args.read.with(args.options), &mut got).await?;
     if !got.is_conflict() {
+        if !args.dry_run {
+            confirm_unchanged(client, key, args).await?;
+        }
         return Ok(Resolution::NoConflict);
     }
     if got.omitted > 0 {
@@ -162,7 +165,7 @@ async fn resolve_one(
         Some(MergeKind::JsonUnion) => {
             union_of(&Vec::from_iter(values.iter().map(|it| it.bytes.clone())), None)
         }
-        Some(MergeKind::Json) => match by_history(client, key, &got).await? {
+        Some(kind) => match by_history(client, key, &got, kind).await? {
             Some(merged) => merged,
             None => return left("it has changed meanwhile"),
         },

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::cli::args::{MergeKind, ResolveArgs};
 use crate::cli::connection::Client;
 use crate::cli::error::{CliError, explained};
 use crate::cli::exit::Exit;
@@ -11,7 +12,8 @@ use crate::cli::typed::is_unsupported;
 use crate::cli::words::count;
 use crate::client::{GetResponse, RequestError};
 use crate::key::Key;
-use crate::merge::{Conflict, MergeError, merge_by_history};
+use crate::merge::{Conflict, Lists, MergeError, merge_by_history};
+use crate::shell;
 use crate::wire::{HistoryError, Level};
 
 /// The most conflicts that are reported one by one.
@@ -22,17 +24,29 @@ pub(super) async fn by_history(
     client: &Client,
     key: &Key,
     got: &GetResponse,
+    kind: MergeKind,
 ) -> Result<Option<Result<Bytes, MergeError>>, RequestError> {
     // The read may have found a sibling that only a minority has.
     let level = Level::Count(got.answered.max(1));
     match client.history(key).level(level).available().ancestry().await {
-        Ok(ancestry) => Ok(is_of(&ancestry, got).then(|| merge_by_history(&ancestry))),
+        Ok(ancestry) => {
+            Ok(is_of(&ancestry, got).then(|| merge_by_history(&ancestry, lists_of(kind))))
+        }
         Err(error)
             if history_error(&error) == Some(HistoryError::NotKept) || is_unsupported(&error) =>
         {
             Ok(Some(Err(MergeError::NoAncestor)))
         }
         Err(error) => Err(error),
+    }
+}
+
+/// How a merge treats lists.
+pub(super) fn lists_of(kind: MergeKind) -> Lists {
+    match kind {
+        MergeKind::Json => Lists::Exact,
+        MergeKind::JsonLists => Lists::KeepingAdditions,
+        MergeKind::JsonUnion => Lists::United,
     }
 }
 
@@ -49,20 +63,22 @@ pub(super) fn reason(error: &MergeError) -> String {
 }
 
 /// The error for a key that was not merged. It lists the paths at which the siblings conflict.
-pub(super) fn merge_error(key: &Key, error: &MergeError) -> CliError {
-    let command = |flags, what| (key_command("siblings resolve", key, flags), what);
+pub(super) fn merge_error(key: &Key, error: &MergeError, args: &ResolveArgs) -> CliError {
+    let command = |flags: &str, what| (key_command("siblings resolve", key, flags), what);
     let choose = (key_command("siblings show", key, ""), "choose one of them");
     let mut ways = vec![command("--edit", "by hand"), choose];
     let (exit, what) = match error {
         MergeError::NoAncestor => {
-            ways.insert(0, command("--merge json-union", "keep all, also what one side removed"));
+            ways.push(command("--merge json --base FILE", "if a file has the ancestor"));
             (Exit::Conflict, format!("{key} cannot be merged: {}", reason(error)))
         }
         MergeError::NotJson(why) => (Exit::Error, why.clone()),
         MergeError::Conflicts(found) => {
-            if found.iter().all(Conflict::is_between_lists) {
-                let what = "keep the elements of all lists, each once";
-                ways.insert(0, command("--merge json-union", what));
+            if args.merge == Some(MergeKind::Json) && found.iter().all(Conflict::is_between_lists) {
+                let base =
+                    args.base.as_deref().map(|path| format!(" --base {}", shell::path(path)));
+                let flags = format!("--merge json-lists{}", base.unwrap_or_default());
+                ways.insert(0, command(&flags, "keep all additions and all removals"));
             }
             let places = count(found.len() as u64, "place", "places");
             (

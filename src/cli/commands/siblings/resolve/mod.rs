@@ -34,13 +34,14 @@ use crate::cli::render::{self, NumberedValues, key_command};
 use crate::cli::requests::past::{ancestry, is_of};
 use crate::cli::requests::reads::{is_counter, not_found, note_omitted, note_short, read_omitted};
 use crate::cli::requests::writes::{report, value_of};
+use crate::cli::typed::is_unsupported;
 use crate::cli::words::{self, count};
 use crate::client::{GetResponse, PutRequest, PutResponse, RequestError};
 use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::merge::{merge_with, union_of};
 use crate::shell;
 use crate::text;
-use crate::wire::{Answer, Consistency, Explanation, Question};
+use crate::wire::{Answer, Conditions, Consistency, Explanation, Question};
 
 /// The word for the value that was written last.
 const LATEST: &str = "latest";
@@ -75,6 +76,7 @@ pub(super) async fn resolve(
     check_seen(&key, &shown, &args.seen)?;
     let picked = args.pick.as_deref().map(|pick| picked(&key, &got, &shown, pick)).transpose()?;
     if written.is_none() && !got.is_conflict() {
+        confirm_unchanged(&client, &key, args).await.map_err(failed)?;
         output.note(&format!("{key} has one value already; nothing was written"));
         return Ok(Exit::Ok);
     }
@@ -101,8 +103,16 @@ pub(super) async fn resolve(
                 let bytes = with_line_ends_of(&shown, text).into();
                 Some(Base { label: "the common ancestor, as given".to_owned(), bytes })
             }
-            None if args.merge == Some(MergeKind::Json) => None,
-            None if args.merge.is_some() => known_base(explanation.as_ref(), &shown, output),
+            None if args.merge == Some(MergeKind::JsonUnion) => {
+                let base = known_base(explanation.as_ref(), &shown, output);
+                if base.is_none()
+                    && matches!(base_from_history(&client, &key, &got).await, Ok(Some(_)))
+                {
+                    output.note("json-union does not use the history, which has it; --merge json-lists does");
+                }
+                base
+            }
+            None if args.merge.is_some() => None,
             // The markers of a file that an earlier --edit left may depend on the ancestor.
             None => match base_from_history(&client, &key, &got).await? {
                 None if args.edit => known_base(explanation.as_ref(), &shown, output),
@@ -111,7 +121,7 @@ pub(super) async fn resolve(
         };
         let siblings = Vec::from_iter(shown.values.iter().map(|it| it.bytes.clone()));
         let checked =
-            |merged: Result<Bytes, _>| match merged.map_err(|why| merge_error(&key, &why))? {
+            |merged: Result<Bytes, _>| match merged.map_err(|why| merge_error(&key, &why, args))? {
                 bytes if bytes.len() > VALUE_BYTES_MAX => Err(too_large_to_merge(&key)),
                 bytes => Ok(bytes),
             };
@@ -119,11 +129,11 @@ pub(super) async fn resolve(
             (Some(MergeKind::JsonUnion), _) => {
                 checked(union_of(&siblings, base.as_ref().map(|it| &it.bytes[..])))?
             }
-            (Some(MergeKind::Json), _) => checked(match &base {
-                Some(base) => merge_with(&siblings, &base.bytes),
-                None => {
-                    by_history(&client, &key, &got).await?.ok_or_else(|| changed_meanwhile(&key))?
-                }
+            (Some(kind), _) => checked(match &base {
+                Some(base) => merge_with(&siblings, &base.bytes, merging::lists_of(kind)),
+                None => by_history(&client, &key, &got, kind)
+                    .await?
+                    .ok_or_else(|| changed_meanwhile(&key))?,
             })?,
             (None, Some(edits)) => {
                 let (value, kept) =
@@ -172,6 +182,25 @@ pub(super) async fn resolve(
             }
             if done.siblings > 1 { Err(siblings_remain(&key, &done)) } else { Ok(Exit::Ok) }
         }
+    }
+}
+
+/// Has the write level confirm a key that needs no resolution, which may be so because of an earlier
+/// attempt with an unknown outcome. A change of the TTL whose condition never holds does that.
+async fn confirm_unchanged(
+    client: &Client,
+    key: &Key,
+    args: &ResolveArgs,
+) -> Result<(), RequestError> {
+    let never = Conditions { earlier: true, ..Conditions::default() };
+    let request = client
+        .persist(key)
+        .conditions(never)
+        .consistency(args.read.read_level, args.write.with(args.options));
+    match request.await {
+        // A cluster that cannot renew a TTL has no way to confirm anything.
+        Err(error) if is_unsupported(&error) => Ok(()),
+        ended => ended.map(drop),
     }
 }
 

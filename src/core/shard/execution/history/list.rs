@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::join::Row;
-use crate::causality::Value;
+use crate::causality::{Dot, Value};
 use crate::key::Key;
 use crate::shard::execution::{Execution, Stop};
 use crate::types::{Cell, Content, DataType, Part, Run, Subkey, VersionName, renewal_in_version};
@@ -14,6 +14,8 @@ use crate::wire::{HISTORY_ITEM_OVERHEAD, KeyVersion, VersionPage, VersionPlace, 
 
 /// The most versions of a page.
 const VERSIONS_MAX: u32 = 1_000;
+/// How far back the version is looked for that a writer had seen.
+const CONCURRENT_VERSIONS_MAX: usize = 32;
 
 /// A page while it is being filled.
 #[derive(Debug, Clone)]
@@ -90,7 +92,7 @@ impl Execution<'_> {
                     it.meta.context.contains(place.dot)
                         && (&it.bytes, &it.meta.writer) == (&value.bytes, &value.meta.writer)
                 });
-                let version = self.describe_version(&row.name, &value, listing.content_bytes);
+                let version = self.describe_version(listing, &row.name, &value);
                 listing.bytes +=
                     HISTORY_ITEM_OVERHEAD + row.name.subject.member.len() + version.writer.len();
                 listing.bytes += version.content.as_ref().map_or(0, Content::size);
@@ -115,7 +117,19 @@ impl Execution<'_> {
         Ok(VersionPage { next, first_readable, ..std::mem::take(&mut listing.page) })
     }
 
-    fn describe_version(&self, name: &VersionName, value: &Value, most: usize) -> KeyVersion {
+    /// The newest earlier version of a subject that the writer of this one had seen.
+    fn basis_of(&self, history: &Key, name: &VersionName, value: &Value) -> Option<Dot> {
+        let before =
+            |name: &VersionName| self.first_row(&name.successor(history)).map(|row| row.name);
+        let earlier = std::iter::successors(before(name), before).take(CONCURRENT_VERSIONS_MAX);
+        let dots = earlier.take_while(|it| it.subject == name.subject).map(|it| it.dot);
+        // The second write of an overwrite covers itself and the first, which is not listed.
+        let context = &value.meta.context;
+        dots.filter(|dot| context.contains(*dot)).nth(context.contains(name.dot).into())
+    }
+
+    fn describe_version(&self, listing: &Listing, name: &VersionName, value: &Value) -> KeyVersion {
+        let most = listing.content_bytes;
         let subject = &name.subject;
         let values = || vec![(name.dot, value.clone())];
         let mut expires_at = value.meta.expires_at();
@@ -159,6 +173,7 @@ impl Execution<'_> {
             bytes: content.as_ref().map_or(0, Content::size) as u64,
             content: content.map(shortened),
             writer: value.meta.writer.clone(),
+            based_on: self.basis_of(&listing.history, name, value),
             expires_at,
             is_live: kind != WriteKind::Delete && self.core.is_live((self.token, self.key), name),
         }
