@@ -6,7 +6,7 @@
 //! Invariant: bytes that are accepted here are the canonical encoding of a whole [`DotSet`] or
 //! [`Value`](super::Value). Not here: sets with gaps, which are decoded as [`DotSet`]s.
 
-use super::{Actor, Dot, DotSet, Resolve, RetiredActors, legacy_ttl};
+use super::{Actor, Dot, DotSet, legacy_ttl};
 use crate::fields::{Malformed, Reader, WriteFields};
 
 const VALUE_FORMAT: u8 = 1;
@@ -261,6 +261,7 @@ pub fn show_deadline(
 #[cfg(test)]
 mod tests {
     use super::*;
+
     use crate::causality::{Meta, Value};
     use proptest::prelude::*;
 

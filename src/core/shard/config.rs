@@ -81,6 +81,9 @@ pub struct ShardConfig {
     /// A replica that has another epoch of the replica set, or does not count yet, is asked again
     /// after this long.
     pub replica_set_retry: Duration,
+    /// For how long requests wait for replicas while this node's connections come back. The members
+    /// dial it at least every second.
+    pub reconnect_wait: Duration,
 
     /// The mean time between two rounds of anti-entropy. Each interval is drawn at random from half
     /// to one and a half times this.
@@ -166,6 +169,7 @@ impl Default for ShardConfig {
             hint_timeout: Duration::from_secs(5),
             hint_retry: Duration::from_secs(1),
             replica_set_retry: Duration::from_millis(100),
+            reconnect_wait: Duration::from_secs(3),
             anti_entropy_interval: Duration::from_secs(1),
             transition_interval: Duration::from_millis(200),
             clocks_max: 1_024,

@@ -57,16 +57,15 @@ impl Peers<'_> {
                     next_round = now + RollCall::INTERVAL;
                     let questions = roll_call.questions(&seeds);
                     // There is no time to find out first whether UDP passes.
-                    self.datagrams.seek(questions.iter().map(|(to, _)| *to).collect()).await;
+                    self.datagrams.seek(questions.iter().map(|(to, _)| *to).collect());
                     for (to, question) in questions {
-                        self.datagrams.send(to, question).await;
+                        self.datagrams.send(to, question);
                     }
                 }
                 // A receive error only means that nothing listens where an earlier query went.
                 if let Ok(Ok(packet)) =
                     rt::timeout(next_round - now, self.datagrams.receive()).await
-                    && let Some(bytes) =
-                        self.datagrams.open(packet, &self.secrets.auth_failures).await
+                    && let Some(bytes) = self.datagrams.open(packet, &self.secrets.auth_failures)
                 {
                     roll_call.receive(began.elapsed(), &bytes);
                 }

@@ -368,6 +368,7 @@ fn the_largest_datagrams_fit() {
         cut_off_from: Some(of),
         correction_ms: i64::MIN,
         clock_unchecked: true,
+        latest_probe: None,
         time_ms: big,
         notices,
         news: news(beside),

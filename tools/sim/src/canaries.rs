@@ -154,6 +154,7 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::ExpiryInTurn, "a_key_of_a_serial_bucket_expires_only_in_a_turn"),
     (Rule::ConfirmAfterDeadline, "a_removal_confirms_its_slot_after_the_deadline"),
     (Rule::SenderHasNoMore, "the_sender_of_a_batched_update_confirms_it_if_their_clocks_agree"),
+    (Rule::ConfirmDurably, "a_write_that_finds_nothing_waits_for_the_fsyncs"),
     (Rule::EndedForAll, "an_ended_collection_stays_ended_when_the_clock_goes_back"),
     (Rule::ReadsValidate, "a_read_across_slots_that_lost_a_lock_begins_again"),
     (Rule::RecordKept, "a_commit_record_stays_until_every_slot_has_committed"),
@@ -283,6 +284,15 @@ const ROUTING: &[Rule] =
 /// The rules of confirmations.
 const CONFIRMATIONS: &[Rule] =
     &[Rule::ConfirmAfterArrival, Rule::ConfirmAfterDeadline, Rule::SenderHasNoMore];
+
+/// The rules of writes that find nothing to do, and of nodes that have been away.
+const OUTAGES: &[Rule] = &[
+    Rule::ConfirmNoOp,
+    Rule::ConfirmDurably,
+    Rule::NoBlindRemoval,
+    Rule::AwaitReplicas,
+    Rule::NewActorAfterRollback,
+];
 
 /// The rules of the index on the disk. They are tested with a small cache.
 pub(crate) const INDEX: &[Rule] = &[
@@ -439,6 +449,7 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
         _ if ROUTING.contains(&rule) => Profile::Routed,
         _ if CONFIRMATIONS.contains(&rule) => Profile::Batched,
         _ if WATCHES.contains(&rule) => Profile::Watches,
+        _ if OUTAGES.contains(&rule) => Profile::Outages,
         _ if HISTORY.contains(&rule) => Profile::History,
         _ if TRANSACTIONS.contains(&rule) => Profile::Transactions,
         _ if ZONES.contains(&rule) => Profile::Zones,

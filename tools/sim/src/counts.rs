@@ -116,6 +116,10 @@ counts! {
     restarts "restarts",
     /// Starts that kept the actor ID of the start before.
     actors_kept "actor IDs kept",
+    /// Nodes that went back to a snapshot with their memory.
+    snapshot_rollbacks "rollbacks with memory",
+    /// Removals and changes of a TTL that were repeated after an unknown outcome.
+    repeated_calls "repeated calls",
     /// Nodes paused.
     pauses "pauses",
     /// Fsyncs that failed.

@@ -46,6 +46,7 @@ pub(crate) fn may_mint_late(event: &Event) -> bool {
         | Event::Commands(..)
         | Event::EndWait(_)
         | Event::EndAllWaits
+        | Event::Woken(_)
         | Event::StepAnswered(..)
         | Event::Refuse(_)
         | Event::Retire(..)

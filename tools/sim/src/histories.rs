@@ -189,6 +189,11 @@ fn histories_with_older_protocols_keep_every_promise() {
 }
 
 #[test]
+fn repeated_removals_and_nodes_that_were_away_keep_every_promise() {
+    exercising(0..300, Profile::Outages, claims!(repeated_calls, snapshot_rollbacks, actors_kept));
+}
+
+#[test]
 fn histories_with_crashes_keep_every_promise() {
     exercising(3_000_000..3_000_300, Profile::Crashes, claims!(power_losses, restarts));
 }

@@ -78,6 +78,10 @@ pub(crate) struct Node {
     pub(crate) copies: Vec<Copy>,
     /// The machine that the node ran on before a copy of its directory was started elsewhere.
     pub(crate) original: Option<Original>,
+    /// The node's machine at an earlier time.
+    pub(crate) snapshot: Option<Original>,
+    /// Whether it has gone back to a snapshot, which the other members can tell.
+    pub(crate) is_rolled_back: bool,
     /// The ring that the node knows.
     pub(crate) ring: Arc<Ring>,
     /// The epoch of the newest ring that the node ever knew.
@@ -111,7 +115,8 @@ pub(crate) struct Copy {
     pub(crate) joined: bool,
 }
 
-/// A stopped machine whose directory was copied to another, with its restore-detection file.
+/// A machine that does not run, with its restore-detection file: a snapshot, or one whose directory
+/// was copied to another.
 pub(crate) struct Original {
     /// The machine's disks.
     pub(crate) copy: Copy,
@@ -205,6 +210,8 @@ impl Node {
             restored: false,
             copies: Vec::new(),
             original: None,
+            snapshot: None,
+            is_rolled_back: false,
             knew: ring.epoch,
             ring,
             will_learn: false,
@@ -228,6 +235,7 @@ impl Node {
         let ended = self.process.take().is_some();
         if ended {
             self.restore_file = written;
+            self.is_rolled_back = false;
             self.disks.iter().for_each(MemoryDisk::kill);
         }
         ended
@@ -239,6 +247,11 @@ impl Node {
         let (last_actor_nonce, ring) = (self.last_actor_nonce, Arc::clone(&self.ring));
         let (number, joined) = (self.former_identity.unwrap_or(self.number), self.joined);
         Copy { disks, last_actor_nonce, corrupt: self.corrupt, ring, number, joined }
+    }
+
+    /// Saves the running machine.
+    pub(crate) fn take_snapshot(&mut self) {
+        self.snapshot = Some(Original { copy: self.copy(0), restore_file: self.written() });
     }
 
     /// Replaces the node's disks by a copy, or by empty disks if `copy` is `None`.

@@ -60,6 +60,10 @@ const PINNED: &[(Rule, u64)] = &[
     (Rule::HandOver, 0),
     (Rule::HandBack, 0),
     (Rule::ConfirmAfterArrival, 6),
+    (Rule::ConfirmNoOp, 0),
+    (Rule::NoBlindRemoval, 0),
+    (Rule::AwaitReplicas, 0),
+    (Rule::NewActorAfterRollback, 2),
 ];
 
 #[test]

@@ -24,7 +24,7 @@ use crate::wire::{Decline, FailureReason, PeerMessage, Response, WaitMessage};
 /// The interval at which a shard looks whether a handover can go on.
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// How long a node that returns waits for all members to be up. They dial it at least every second.
-pub(super) const PEERS_TIMEOUT: Duration = Duration::from_secs(3);
+const PEERS_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long it then waits for their acknowledgements, while their clients wait too.
 const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The ID of the notice that a shard gives itself, in order to hold back its own clients.

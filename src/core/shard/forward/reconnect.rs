@@ -9,7 +9,6 @@
 
 use std::time::Duration;
 
-use super::handover::PEERS_TIMEOUT;
 use crate::causality::DotSet;
 use crate::ring::{Scope, Token, View};
 use crate::rules::{Rule, holds};
@@ -49,7 +48,8 @@ impl Reconnect {
     /// Begins the time in which members that seem down may just not be connected yet.
     pub(in crate::shard) fn begin(core: &mut Core) {
         if holds(Rule::AwaitReplicas) {
-            core.reconnects_until = core.now.elapsed + PEERS_TIMEOUT * core.config.timeout_factor;
+            core.reconnects_until =
+                core.now.elapsed + core.config.reconnect_wait * core.config.timeout_factor;
         }
     }
 

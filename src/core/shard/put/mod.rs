@@ -69,7 +69,7 @@ use crate::wire::{
 
 use context::context_after;
 use dedup_cache::DedupCache;
-use plan::{Plan, is_blind_delete, plan_put};
+use plan::{Plan, delete_needs_replicas, plan_put};
 use reconfiguration::retry_replicas;
 use resend::resend_to_late;
 use retries::RetryLookup;
@@ -203,19 +203,6 @@ impl PutRequest {
             || self.ack_states.iter().any(|(member, state)| is_asked(state) && counts(member))
             || self.acks.is_sloppy() && self.pending_hints.iter().any(hint_counts)
     }
-
-    /// Whether the write is a delete without a context, for which a fallback has answered before a
-    /// replica that is not late. Only that replica can name the values that the delete has missed.
-    fn delete_awaits_replica(&self, core: &Core) -> bool {
-        let is_awaited = |(member, state): (&MemberNumber, &AckState)| {
-            *state == AckState::Pending && self.is_in_scope(core, *member)
-        };
-        self.overwrites
-            && self.delta.deleted.is_some()
-            && self.acks.replicas() < self.acks.needed()
-            && self.ack_states.iter().any(is_awaited)
-            && holds(Rule::NoBlindRemoval)
-    }
 }
 
 impl Puts {
@@ -228,7 +215,7 @@ impl Puts {
         mut write: Write,
         earlier: Option<Delta<Value>>,
     ) {
-        let is_blind = is_blind_delete(core, hints, &write.put);
+        let needs_replicas = delete_needs_replicas(core, hints, &write);
         let put = &write.put;
         let token = Token::of(&put.key);
         let slot = token.slot();
@@ -244,10 +231,10 @@ impl Puts {
         // delta unless it has it already, so the retry gets a new dot instead.
         let earlier = earlier.filter(taken);
         // Without a replica such a delete cannot be strict, so an available one is short instead.
-        let goes_on_alone = is_blind && !replica && write.options.available;
-        write.put.strict |= is_blind && !goes_on_alone;
+        let goes_on_alone = needs_replicas && !replica && write.options.available;
+        write.put.strict |= needs_replicas && !goes_on_alone;
         match plan_put(core, hints, &write, earlier) {
-            Ok(_) if is_blind && !replica && !goes_on_alone => {
+            Ok(_) if needs_replicas && !replica && !goes_on_alone => {
                 core.refuse(
                     reply_to,
                     token,
@@ -258,7 +245,9 @@ impl Puts {
                 let plan = Plan { fell_short: plan.fell_short || goes_on_alone, ..plan };
                 self.execute(core, hints, reply_to, write, plan);
             }
-            Err(failure) if is_blind => core.refuse(reply_to, token, failure.without_fallbacks()),
+            Err(failure) if needs_replicas => {
+                core.refuse(reply_to, token, failure.without_fallbacks())
+            }
             Err(failure) => core.refuse(reply_to, token, failure),
         }
     }
@@ -598,7 +587,7 @@ impl Puts {
     fn advance(&mut self, core: &mut Core, id: u64, mut put: PutRequest) {
         let is_short = !put.acks.is_met() && put.goes_on_short(core);
         put.fell_short |= is_short;
-        let has_enough = put.acks.is_met() && !put.delete_awaits_replica(core) || is_short;
+        let has_enough = put.acks.is_met() || is_short;
         // Other zones cannot help a local write, unless any disk will do.
         let waits_for_zone = put.options.local && !put.options.available;
         // The second write waits for the full quorum, so that it covers everything that the quorum

@@ -75,9 +75,11 @@ pub(super) fn plan_put(
     Ok(Plan { token, needed, seen, earlier, fell_short, batch: None })
 }
 
-/// Whether a sloppy write is a delete without a context, for which this node has no value or an old
-/// copy. Only the other replicas can tell what it must remove, so a fallback's hint is of no use.
-pub(super) fn is_blind_delete(core: &Core, hints: &Hints, put: &Put) -> bool {
+/// Whether a sloppy write is a delete without a context for which no fallback may count. Only a replica
+/// can name the values that it has missed. So fallbacks are its last resort: if too few replicas have
+/// been up for a while, and this node has a value to remove.
+pub(super) fn delete_needs_replicas(core: &Core, hints: &Hints, write: &Write) -> bool {
+    let Write { put, options, .. } = write;
     if put.value.is_some()
         || put.basis != Basis::Overwrite
         || put.strict
@@ -85,12 +87,15 @@ pub(super) fn is_blind_delete(core: &Core, hints: &Hints, put: &Put) -> bool {
     {
         return false;
     }
+    let view = core.view.as_ref().expect("admitted only with a ring");
     let slot = Token::of(&put.key).slot();
-    let finds_nothing = match core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
-        true => core.local_entry(slot, &put.key).values().is_empty(),
-        false => hints.joined(core, &put.key).values.is_empty(),
-    };
-    finds_nothing || core.is_reconnecting()
+    if !view.is_replica(slot) {
+        return core.is_reconnecting() || hints.joined(core, &put.key).values.is_empty();
+    }
+    let up = replicas_in_scope(view, slot, *options).filter(|it| view.is_up(*it)).count();
+    replicas_needed(view, slot, put.level, *options).is_ok_and(|needed| up >= needed)
+        || core.is_reconnecting()
+        || core.local_entry(slot, &put.key).values().is_empty()
 }
 
 /// Returns how many nodes must acknowledge the write, or a failure if too few are reachable.

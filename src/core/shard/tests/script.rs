@@ -38,6 +38,8 @@
 //! corrupt n1 k                     flips a bit of k's first value
 //! save n1 [copy=NAME]              makes a backup of the disks
 //! restore n1 [copy=NAME] [noticed] replaces the disks with the backup
+//! rewind n1 · report-rollback n1   the same with its memory; a member tells it so
+//! wake n1                          the node finds that a minute has passed
 //! salvage n1 k                     corrupts the batch that stored k, and salvages the rest
 //!
 //! refuse n1 actor=N                proposes the actor ID of n1's N-th start for retirement
@@ -502,6 +504,9 @@ impl ScriptRunner {
                 cluster.start(args.node(0)?);
             }
             "resume" => cluster.resume(args.node(0)?),
+            "rewind" => cluster.rewind(args.node(0)?),
+            "report-rollback" => cluster.report_rollback(args.node(0)?),
+            "wake" => cluster.wake(args.node(0)?),
             "crash" => cluster.crash(args.node(0)?),
             "save" | "restore" => {
                 let copy = args.named.get("copy").map_or("", String::as_str);

@@ -180,10 +180,8 @@ impl<'a> OfKey<'a> {
     fn removes(&self, reset: &Call, added: &Call, cell: usize) -> bool {
         // A plain overwrite may write its value twice.
         let is_settled = !added.is_plain || added.ended < reset.invoked;
-        // A reset that found nothing has written nothing, and so has not passed on an earlier reset
-        // that only its own replica has.
-        let has_seen =
-            reset.shows(added) && is_settled || self.follows(reset, added) && reset.wrote;
+        // A reset that found nothing must have passed on the earlier one to which it owes that.
+        let has_seen = reset.shows(added) && is_settled || self.follows(reset, added);
         // A reset that only a hint or a restored disk had may come too late for an inheritance.
         let may_be_late =
             is_increment(added) && self.run.inherits && !(reset.strict && self.run.disks_kept);

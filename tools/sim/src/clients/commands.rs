@@ -1,9 +1,11 @@
 //! The clients of counters and collections: which calls they choose, and the requests for them.
 //!
-//! Invariant: a session has one call at a time, and never repeats one.
+//! Invariant: a session has one call at a time. After an unknown outcome it repeats a removal or a
+//! change of the TTL, as the error advises, but no addition, whose amount must be unique.
 //!
 //! Not here: their answers (`results`), and the promises (`checkers::commands`).
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +21,7 @@ use crate::calls::{Call, CallId, Calls, Deed, FIRST_REQUEST, TypedKey, member};
 use crate::cluster::Cluster;
 use crate::event_queue::SimEvent;
 use crate::history::Outcome;
-use crate::mix::{Stage, Target};
+use crate::mix::{Change, Stage, Target};
 use crate::node::{Node, WALL_START_MS};
 use crate::random::SimRng;
 
@@ -50,12 +52,20 @@ pub(crate) struct Callers {
     thinking: usize,
     /// The current stage of a directed history.
     stage: Option<Stage>,
+    /// The call that each session will repeat.
+    to_repeat: BTreeMap<usize, CallId>,
 }
 
 impl Callers {
     /// The clients of this seed, which make this many calls.
     pub(crate) fn new(seed: u64, calls: usize) -> Self {
-        Callers { rng: SimRng::new(seed, "calls"), left: calls, thinking: 0, stage: None }
+        Callers {
+            rng: SimRng::new(seed, "calls"),
+            left: calls,
+            thinking: 0,
+            stage: None,
+            to_repeat: BTreeMap::new(),
+        }
     }
 
     /// Whether all calls have been made and have ended.
@@ -71,6 +81,7 @@ impl Callers {
     /// Lets the sessions make the calls of a stage.
     pub(crate) fn begin_stage(&mut self, cluster: &mut Cluster, stage: Stage) {
         (self.left, self.stage) = (stage.calls, Some(stage));
+        self.to_repeat.clear();
         (0..cluster.command_mix().sessions).for_each(|session| self.think(cluster, session));
     }
 
@@ -97,11 +108,14 @@ impl Callers {
         }
         self.left -= 1;
         let id = cluster.calls.all.len();
-        let key = self.stage.map_or_else(|| self.rng.index(cluster.calls.keys.len()), |it| it.key);
-        let deed = match self.stage {
+        let repeated = self.to_repeat.remove(&session).map(|id| &cluster.calls.all[id]);
+        cluster.counts.repeated_calls += u64::from(repeated.is_some());
+        let key = repeated.map(|it| it.key).or(self.stage.map(|it| it.key));
+        let key = key.unwrap_or_else(|| self.rng.index(cluster.calls.keys.len()));
+        let deed = repeated.map(|it| it.deed).unwrap_or_else(|| match self.stage {
             Some(Stage { target: Target::OthersBesideReader, .. }) if session == 0 => Deed::Read,
             _ => self.choose_deed(cluster, id, key),
-        };
+        });
         let later = self.choose_later_deeds(cluster, key, deed);
         let (mix, workload) = (cluster.command_mix(), &cluster.mix.workload);
         let types = &cluster.calls.keys[key].types;
@@ -139,6 +153,8 @@ impl Callers {
                 && self.rng.chance(CONDITIONAL);
         } else if let Some(stage) = self.stage {
             call.level = if stage.target == Target::NodeAlone { Level::One } else { Level::Quorum };
+            call.strict = stage.target != Target::NodeSloppy;
+            call.awaits_replicas = stage.change == Change::Reconnect;
             // A stage has no faults but those that it began with.
             call.is_connected = cluster.network.cut_pairs().is_empty()
                 && cluster.nodes.iter().all(Node::answers)
@@ -200,7 +216,7 @@ impl Callers {
             Target::Others | Target::OthersBesideReader => {
                 (node + 1 + self.rng.index(nodes - 1)) % nodes
             }
-            Target::Node | Target::NodeAlone => node,
+            Target::Node | Target::NodeAlone | Target::NodeSloppy => node,
         }
     }
 
@@ -291,6 +307,9 @@ impl Callers {
         cluster.counts.ok_calls += u64::from(outcome == Outcome::Ok);
         cluster.counts.unknown_calls += u64::from(outcome == Outcome::Unknown);
         let (session, line) = (call.session.filter(|_| !call.is_export), call.to_string());
+        if outcome == Outcome::Unknown && call.deed != Deed::Read && call.deed.adds_to().is_none() {
+            self.to_repeat.extend(session.map(|session| (session, id)));
+        }
         if outcome != Outcome::Ok && cluster.command_mix().faults_of == crate::Profile::Calm {
             cluster.violate("refusal", format!("{line} has met no fault"));
         }

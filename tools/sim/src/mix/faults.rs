@@ -172,6 +172,7 @@ pub(super) fn draw_faults(
             | Profile::History
             | Profile::Whole
             | Profile::Older
+            | Profile::Outages
             | Profile::Transactions => older || some_more,
             Profile::Calm => false,
             Profile::Splits | Profile::Renewals => !fault.of_nodes(),

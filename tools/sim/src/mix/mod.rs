@@ -38,6 +38,7 @@ pub(crate) use faults::Fault;
 pub(crate) use history::HistoryMix;
 pub(crate) use index::IndexMix;
 pub(crate) use sites::{Sites, ZONES, draw_copies_by_zone, draw_policy};
+use stages::Plot;
 pub(crate) use stages::{Change, Stage, Target};
 pub(crate) use transactions::{ACCOUNTS, BankMix, LISTS};
 pub(crate) use watches::WatchMix;
@@ -108,6 +109,8 @@ pub enum Profile {
     Whole,
     /// Like another profile, but the cluster has not switched to the newest protocol.
     Older,
+    /// Removals that are repeated, and nodes that return from an outage or go back to a snapshot.
+    Outages,
 }
 
 /// How the network behaves apart from splits.
@@ -218,6 +221,10 @@ impl Mix {
             Profile::Transactions => return Mix::draw_with_bank(seed, nodes),
             Profile::Whole => return Mix::draw_whole(seed, nodes),
             Profile::Older => return Mix::draw_older(seed, nodes),
+            Profile::Outages => {
+                let plot = if seed % 3 == 2 { Plot::Snapshot } else { Plot::Removal };
+                return Mix::draw_with_commands(seed, nodes.or(Some(5)), Variant::Directed(plot));
+            }
             _ => {}
         }
         let profile = if is_mixed_with_sites(seed, profile) { Profile::Sites } else { profile };
@@ -366,6 +373,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
         | Profile::History
         | Profile::Whole
         | Profile::Older
+        | Profile::Outages
         | Profile::Transactions => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
         Profile::Sites => 0.15,
@@ -395,6 +403,7 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         | Profile::History
         | Profile::Whole
         | Profile::Older
+        | Profile::Outages
         | Profile::Transactions => false,
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
@@ -459,6 +468,7 @@ impl Conditions {
             | Profile::History
             | Profile::Whole
             | Profile::Older
+            | Profile::Outages
             | Profile::Transactions => rng.chance(0.6),
             Profile::Splits | Profile::Renewals | Profile::Sites => rng.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,

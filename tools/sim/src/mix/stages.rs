@@ -20,6 +20,8 @@ const INCREMENTS: [f64; 6] = [0.0, 1.0, 0.0, 0.0, 0.0, 0.0];
 const MOSTLY_INCREMENTS: [f64; 6] = [0.0, 6.0, 1.0, 0.5, 0.5, 0.0];
 const ADDITIONS: [f64; 6] = [0.0, 1.0, 2.0, 0.0, 0.0, 0.0];
 const RESETS: [f64; 6] = [0.0, 0.0, 1.0, 1.0, 1.0, 0.0];
+const REMOVALS: [f64; 6] = [0.0, 0.0, 0.0, 2.0, 1.0, 0.0];
+const INCREMENTS_AND_REMOVALS: [f64; 6] = [0.0, 2.0, 0.0, 2.0, 1.0, 0.0];
 const READS_AND_RESETS: [f64; 6] = [3.0, 0.0, 1.0, 0.0, 1.0, 0.0];
 const WRITES: [f64; 6] = [0.0, 2.0, 4.0, 1.0, 0.2, 0.0];
 const TTLS: [f64; 6] = [0.0, 0.0, 0.0, 0.0, 0.0, 1.0];
@@ -47,6 +49,14 @@ pub(crate) enum Change {
     Pause,
     /// Most nodes lose power, and start again with new actor IDs.
     Reboot,
+    /// All links work again, and the node's lanes reopen one by one.
+    Reconnect,
+    /// For a second, the node takes some members for down.
+    Suspect,
+    /// The node's machine is saved with its memory.
+    TakeSnapshot,
+    /// The machine goes back to that snapshot.
+    RollBack,
 }
 
 /// Where the calls of a stage go, and at which level.
@@ -60,6 +70,8 @@ pub(crate) enum Target {
     Node,
     /// The node of the round, at level `one`.
     NodeAlone,
+    /// The node of the round, at a sloppy quorum.
+    NodeSloppy,
     /// One session reads at the node of the round, while the others call the other nodes.
     OthersBesideReader,
 }
@@ -91,6 +103,10 @@ pub(super) enum Plot {
     StaleTtl,
     /// A replica pulls page after page for its serial reads, while transactions go on elsewhere.
     PagedPull,
+    /// A removal finds nothing, because its replica alone has an earlier one, or has missed the addition.
+    Removal,
+    /// A node writes again after it has gone back to a snapshot.
+    Snapshot,
 }
 
 /// Collects the stages of rounds.
@@ -142,6 +158,51 @@ impl Rounds<'_> {
             self.change(Change::Isolate).calls((1, 2), READS, Target::Others);
         }
         self.change(Change::Heal).calls((1, 2), READS_AND_RESETS, Target::Any);
+    }
+
+    fn removal(&mut self) {
+        match self.rng.index(3) {
+            0 => {
+                self.calls((2, 3), ADDITIONS, Target::Any);
+                self.change(Change::LoseWritesFrom).calls((1, 3), REMOVALS, Target::Node);
+                self.change(Change::Heal).calls((0, 2), REMOVALS, Target::Node);
+                self.change(Change::Isolate).pause(100, 200).calls((1, 2), READS, Target::Others);
+            }
+            1 => {
+                self.change(Change::Isolate).pause(400, 500).calls(
+                    (2, 3),
+                    ADDITIONS,
+                    Target::Others,
+                );
+                self.change(Change::Reconnect).pause(50, 200).calls(
+                    (1, 2),
+                    INCREMENTS_AND_REMOVALS,
+                    Target::NodeSloppy,
+                );
+            }
+            _ => {
+                self.change(Change::LoseWritesTo).calls((2, 3), ADDITIONS, Target::Others);
+                self.change(Change::Suspect).pause(50, 100).calls(
+                    (1, 2),
+                    REMOVALS,
+                    Target::NodeSloppy,
+                );
+            }
+        }
+        self.change(Change::Heal).pause(1_000, 1_200).calls((1, 2), READS, Target::Any);
+    }
+
+    fn snapshot(&mut self) {
+        self.calls((1, 2), ADDITIONS, Target::Node);
+        self.pause(200, 300).calls((0, 0), READS, Target::Any);
+        self.change(Change::TakeSnapshot).calls((2, 4), WRITES, Target::Node);
+        let is_cut_off = self.rng.chance(0.3);
+        if is_cut_off {
+            self.change(Change::Isolate).calls((0, 0), READS, Target::Any);
+        }
+        let target = if is_cut_off { Target::NodeAlone } else { Target::Node };
+        self.change(Change::RollBack).pause(0, 300).calls((2, 4), ADDITIONS, target);
+        self.change(Change::Heal).pause(4_000, 8_000).calls((1, 2), READS, Target::Any);
     }
 
     fn inheritance(&mut self) {
@@ -230,6 +291,8 @@ impl Mix {
         let (rounds, keys, types, members) = match plot {
             Plot::Lag => (9, 3, [string, string, hash, DataType::Set], of.members),
             Plot::Inheritance => (6, 3, [string, string, hash, sorted], 1),
+            Plot::Removal => (6, 3, DataType::ALL, 1),
+            Plot::Snapshot => (3, 3, DataType::ALL, 2),
             Plot::Expiry => (6, 3, DataType::ALL, 4),
             Plot::StaleTtl => (3, 3, DataType::ALL, 2),
             Plot::PagedPull => (2, 1, [hash, hash, sorted, DataType::Set], 4),
@@ -238,6 +301,10 @@ impl Mix {
             // A whole turn must fit between two pages.
             (self.conditions.delay.1, self.disks.sync) = (1_000, (100, 1_000));
             (self.config.page_bytes, self.disks.gather) = (1, 0);
+        }
+        if plot == Plot::Snapshot {
+            // The dots that a rollback has destroyed leave gaps until their actor is folded.
+            self.retirement = Some(Duration::from_secs(1));
         }
         if plot == Plot::Inheritance {
             self.retirement = Some(rng.micros(50_000, 150_000));
@@ -261,6 +328,8 @@ impl Mix {
             (all.next.key, all.next.node) = (round % keys, all.rng.index(all.nodes));
             match plot {
                 Plot::Lag => all.lag(),
+                Plot::Removal => all.removal(),
+                Plot::Snapshot => all.snapshot(),
                 Plot::Inheritance => all.inheritance(),
                 Plot::Expiry => all.expiry(),
                 Plot::StaleTtl => all.stale_ttl(),

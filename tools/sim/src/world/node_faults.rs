@@ -41,6 +41,28 @@ impl World {
         self.note_rollback(node, noticed);
     }
 
+    /// Puts a node's disks and its restore-detection file back together, so that it continues its actor ID
+    /// from an earlier counter. The first member that it reaches reports the rollback.
+    pub(super) fn roll_back(&mut self, node: usize) {
+        self.kill(node);
+        self.cluster
+            .trace
+            .line(self.cluster.now, || format!("n{} goes back to its snapshot", node + 1));
+        let it = &mut self.cluster.nodes[node];
+        let snapshot = it.snapshot.take().expect("an earlier stage has taken it");
+        it.replace_disks(Some(&snapshot.copy));
+        it.restore_file = snapshot.restore_file;
+        it.is_rolled_back = true;
+        self.cluster.counts.restores += 1;
+        self.cluster.counts.snapshot_rollbacks += 1;
+        self.cluster.replica_sets.forgot = true;
+        self.actor_gc.note_rollback(node);
+        self.cluster.excuse();
+        self.start(node);
+        let shards = self.cluster.nodes[node].process.iter_mut().flat_map(|it| &mut it.shards);
+        shards.for_each(|running| running.shard.begin_return());
+    }
+
     /// Destroys a node. A machine with empty disks may start in its place later.
     fn destroy(&mut self, node: usize) {
         self.kill(node);

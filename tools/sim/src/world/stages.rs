@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::faults::isolate;
 use crate::mix::{Change, Stage};
+use crate::random::SimRng;
 use crate::world::World;
 
 /// Within this time the nodes have noticed that a lane is broken.
@@ -53,6 +54,15 @@ impl World {
                 self.cluster.nodes[node].slowdown = SLOWDOWN;
             }
             Change::Pause => self.faults.pause_briefly(&mut self.cluster, node),
+            Change::Reconnect => {
+                self.faults.heal_network(&mut self.cluster);
+                self.suspect_for(node, |rng| rng.micros(0, 400_000));
+            }
+            Change::Suspect => {
+                self.suspect_for(node, |rng| Duration::from_secs(rng.chance(0.6).into()))
+            }
+            Change::TakeSnapshot => self.cluster.nodes[node].take_snapshot(),
+            Change::RollBack => self.roll_back(node),
             Change::Reboot => {
                 for node in nodes {
                     if self.faults.rng.chance(REBOOTED) {
@@ -63,5 +73,16 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Lets a node take each other member for down, for a time of its own.
+    fn suspect_for(&mut self, node: usize, time: impl Fn(&mut SimRng) -> Duration) {
+        let now = self.cluster.now;
+        let it = &mut self.cluster.nodes[node];
+        it.false_down = it
+            .peer_is_up
+            .keys()
+            .map(|member| (*member, now + time(&mut self.faults.rng)))
+            .collect();
     }
 }

@@ -339,18 +339,15 @@ impl Puts {
             }
         }
         core.metrics.puts += 1;
-        // See `plan::is_blind_delete`.
-        let is_blind = put.value.is_none()
-            && overwrites
-            && (plan.found.value.is_none() || core.is_reconnecting())
-            && holds(Rule::NoBlindRemoval);
+        // See `plan::delete_needs_replicas`. On this path enough replicas are up.
+        let needs_replicas = put.value.is_none() && overwrites && holds(Rule::NoBlindRemoval);
         let fast = FastPut {
             reply_to,
             token,
             dot,
             operation: put.operation,
             level: put.level,
-            strict: put.strict || is_blind,
+            strict: put.strict || needs_replicas,
             options: plan.options,
             overwrites,
             is_delete: put.value.is_none(),

@@ -99,6 +99,26 @@ impl Cluster {
         self.start(node);
     }
 
+    /// Replaces a node's disks with its backup, and lets it go on under the same actor ID.
+    pub(in crate::shard) fn rewind(&mut self, node: u16) {
+        self.restore(node, "", false);
+        *self.start_counts.get_mut(&node).expect("it has started") -= 1;
+        self.resume(node);
+    }
+
+    /// Tells a node that it has gone back with its memory.
+    pub(in crate::shard) fn report_rollback(&mut self, node: u16) {
+        *self.memory_rollbacks.entry(node).or_default() += 1;
+        self.publish_views();
+    }
+
+    /// Tells a node that it has been paused for a minute.
+    pub(in crate::shard) fn wake(&mut self, node: u16) {
+        for index in 0..self.shards(node) {
+            self.step(node, index, Event::Woken(std::time::Duration::from_secs(60)));
+        }
+    }
+
     /// A node's only disk.
     pub(in crate::shard) fn disk(&self, node: u16) -> &MemoryDisk {
         &self.hosts[&(node, 0)].disk

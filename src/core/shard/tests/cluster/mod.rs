@@ -117,6 +117,8 @@ pub(in crate::shard) struct Cluster {
     pub(in crate::shard) old: BTreeSet<u16>,
     /// How many milliseconds the clocks of nodes are behind the others.
     pub(in crate::shard) behind_ms: BTreeMap<u16, u64>,
+    /// How often each node has been told that it has gone back with its memory.
+    memory_rollbacks: BTreeMap<u16, u32>,
     /// Whether messages are delivered twice.
     pub(in crate::shard) doubling: bool,
     net: VecDeque<(u16, u16, Frame<Payload>)>,
@@ -174,6 +176,7 @@ impl Cluster {
             unsyncing: BTreeSet::new(),
             old: BTreeSet::new(),
             behind_ms: BTreeMap::new(),
+            memory_rollbacks: BTreeMap::new(),
             doubling: false,
             net: VecDeque::new(),
             replies: Vec::new(),
@@ -337,7 +340,7 @@ impl Cluster {
             ring: self.behind.get(&node).unwrap_or(&self.ring).clone(),
             renamed_ring: None,
             rolled_back: false,
-            memory_rollbacks: 0,
+            memory_rollbacks: self.memory_rollbacks.get(&node).copied().unwrap_or(0),
             is_avoided: false,
             late: Vec::new(),
             peers: others.map(peer).collect(),

@@ -57,6 +57,8 @@ impl History {
         let several = rng.random_bool(0.3) && matches!(kind, Kind::Plain | Kind::Retirements);
         let shards = if several { vec![2, 1, 4, 2] } else { vec![1] };
         let mut plan = Plan { shards, ..Plan::default() };
+        // The model answers each request in the step in which it arrives.
+        plan.config.reconnect_wait = Duration::ZERO;
         plan.config.anti_entropy_interval = Duration::from_secs(1);
         plan.config.page_bytes = [200, 400, 1 << 20, 1 << 20][rng.random_range(0..4)];
         plan.config.frame_values_max = [100, 1 << 20, 1 << 20][rng.random_range(0..3)];

@@ -117,11 +117,24 @@ impl ClusterModel {
         &mut self,
         turn: &mut Turn<'_>,
         reply_to: ReplyTo,
-        put: wire::Put,
+        mut put: wire::Put,
         earlier: Option<Change>,
     ) {
         let slot = Token::of(&put.key).slot().number();
         let replica = self.replica_set.contains(&turn.at.0);
+        if put.value.is_none() && put.basis == Basis::Overwrite && !put.strict {
+            // Fallbacks count only if too few replicas are up, and there is something to delete.
+            put.strict = match replica {
+                true => {
+                    self.reached(turn, &wire::Put { strict: true, ..put.clone() })
+                        || turn.model.slot(slot).entry(&place(&put.key)).values.is_empty()
+                }
+                false => turn.model.hinted(&put.key).0.is_empty(),
+            };
+            if put.strict && !replica {
+                return turn.refusals.push((reply_to, FailureCode::LevelNotMet));
+            }
+        }
         let earlier = earlier.filter(|change| {
             if replica {
                 !turn.model.refuses(slot, &place(&put.key), change, StoreReason::Write)
@@ -167,8 +180,8 @@ impl ClusterModel {
         };
         let batch =
             if before.as_ref() == Some(&turn.model.now) { turn.model.appended } else { turn.batch };
-        let mut context = change.context.clone();
-        context.add(dot);
+        let copy = if replica { turn.model.slot(slot).clone() } else { Default::default() };
+        let context = copy.context_after(&place(&put.key), dot, &change.context);
         let mut put = Put {
             reply_to,
             id: None,

@@ -345,7 +345,12 @@ impl ClusterModel {
         check(usize::from(reply.siblings) == put.siblings, || {
             format!("it has {} values, not {}", reply.siblings, put.siblings)
         })?;
-        self.opens(&put.key, &reply.context, &put.context)
+        let context = open_context(&self.ring.secret, &self.ring.dead, &put.key, &reply.context);
+        let context = dots(&context.map_err(|e| e.to_string())?);
+        let [least, most] = &put.context;
+        check(least.within(&context) && context.within(most), || {
+            format!("{context:?} is no context of {put:?}")
+        })
     }
 
     /// Checks the answer to a forwarded request: the replica's own, or the one that is given when

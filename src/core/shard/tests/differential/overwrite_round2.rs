@@ -42,7 +42,7 @@ impl ClusterModel {
         }
         let value = change.values.get(&dot).cloned();
         self.written.insert((slot, dot), (put.key.clone(), value));
-        (put.dot, put.change, put.context) = (dot, change.clone(), context);
+        (put.dot, put.change) = (dot, change.clone());
         (put.id, put.overwrites, put.uncovered) = (None, false, Dots::default());
         put.replicas.clear();
         put.fallbacks.clear();
@@ -55,6 +55,7 @@ impl ClusterModel {
             known.last = change.clone();
         }
         turn.model.slot(slot).apply(&place, &change);
+        turn.model.puts[at].context = turn.model.slot(slot).context_after(&place, dot, &context);
         turn.model.puts[at].siblings = turn.model.slot(slot).entry(&place).values.len();
     }
 }

@@ -208,6 +208,23 @@ impl Slot {
         uncovered
     }
 
+    /// The least and the most that the context of a write covers once it is applied. It may gain all
+    /// that no sibling is or has seen, and must if there is none.
+    pub(super) fn context_after(&self, at: &Place, write: Dot, sent: &Dots) -> [Dots; 2] {
+        let mut least = sent.clone();
+        least.add(write);
+        let mut siblings = self.entry(at).values;
+        siblings.remove(&write);
+        let mut most = self.read(at).context;
+        if !siblings.is_empty() {
+            let is_unrelated =
+                |dot: &Dot| siblings.iter().all(|(of, it)| of != dot && !it.context.has(*dot));
+            most = Dots::of(most.named.iter().copied().filter(is_unrelated));
+        }
+        most.join(&least);
+        [if siblings.is_empty() { most.clone() } else { least }, most]
+    }
+
     /// Joins a change. Every replica learns of a key only in this way.
     pub(super) fn apply(&mut self, at: &Place, change: &Change) {
         let mut entry = self.entry(at);

@@ -43,8 +43,8 @@ pub(super) struct Put {
     /// Whether it is the first write of an overwrite, and the uncovered values that replicas named.
     pub(super) overwrites: bool,
     pub(super) uncovered: Dots,
-    /// The context for its writer.
-    pub(super) context: Dots,
+    /// The least and the most that the context for its writer covers.
+    pub(super) context: [Dots; 2],
     pub(super) siblings: usize,
     pub(super) needed: usize,
     pub(super) strict: bool,
