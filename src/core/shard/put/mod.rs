@@ -631,7 +631,8 @@ impl Puts {
         let (owners, fallbacks) = put.reported_acks(outcome);
         let reply = PutReply {
             outcome,
-            dot: Some(put.dot),
+            // A barrier has no dot.
+            dot: Some(put.dot).filter(|dot| dot.counter > 0),
             context: std::mem::take(&mut put.context),
             owners,
             fallbacks,

@@ -67,7 +67,8 @@ impl WriteBatch {
         WriteBatch::new(key.clone(), needs, vec![(key, nothing)])
     }
 
-    /// The dot that stands for the batch wherever a write needs one: its turn, or its first dot.
+    /// The dot that stands for the batch wherever a write needs one: its turn, or its first dot. For a
+    /// barrier it has the counter 0, which no message may carry.
     #[inline]
     pub fn dot(&self) -> Dot {
         let first = self.deltas.first().and_then(|(_, delta)| delta.dots().next());

@@ -46,7 +46,7 @@ fn answer_client(core: &mut Core, put: &FastPut) {
 fn answer_part(core: &mut Core, put: &FastPut) {
     let reply = PutReply {
         outcome: Outcome::Ok,
-        dot: Some(put.dot),
+        dot: Some(put.dot).filter(|dot| dot.counter > 0),
         context: Bytes::new(),
         owners: put.ack_count,
         fallbacks: 0,
