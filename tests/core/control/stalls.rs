@@ -176,3 +176,57 @@ fn a_member_that_is_heard_but_not_reached_stays_down() {
         assert!(!net.run_until(seconds(30.0), is_used), "seed {seed}");
     }
 }
+
+#[test]
+fn a_lane_that_is_seconds_behind_is_named_although_answers_keep_arriving() {
+    let mut net = cluster(6, 3);
+    let far = member(&net, 2);
+    let mut in_flight = Vec::new();
+    for quarter in 0..120 {
+        for (_, id) in net.nodes[0].checked_lanes.extract_if(.., |(to, _)| *to == far) {
+            in_flight.push((quarter + 16, id.serial));
+        }
+        for (_, serial) in in_flight.extract_if(.., |(due, _)| *due <= quarter) {
+            net.step(0, Event::LaneChecked(far, serial));
+        }
+        for at in 0..3 {
+            for (checked, id) in net.nodes[at].checked_lanes.split_off(0) {
+                net.step(at, Event::LaneChecked(checked, id.serial));
+            }
+        }
+        net.run(0.25);
+        assert!(
+            quarter < 48 || finding(&net, 0, "stalled-connection").is_some() && !uses(&net, 0, 2),
+            "{quarter}"
+        );
+    }
+    let is_late = |net: &Net| net.nodes[0].view.as_ref().expect("founded").late.contains(&far);
+    run(&mut net, 13, &Faults::default());
+    assert!(uses(&net, 0, 2) && is_late(&net), "it must first keep up with the writes");
+    run(&mut net, 12, &Faults::default());
+    assert!(!is_late(&net));
+}
+
+#[test]
+fn partitions_whose_quorum_hangs_are_unavailable() {
+    let mut net = cluster(7, 5);
+    let row = net.nodes[0].view.as_ref().expect("founded").ring.partitions[0].row.clone();
+    let hung = Vec::from_iter((1..5).filter(|at| row.contains(&member(&net, *at))).take(2));
+    hung.into_iter().for_each(|at| net.step(at, Event::Stalled(StallCause::HungDisk)));
+    run(&mut net, 1, &Faults::default());
+    let status = net.machine(0).status_part();
+    assert_eq!(status.health, "unavailable");
+    assert!((1..status.partitions).contains(&status.partitions_unavailable), "{status:?}");
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_lets_another_member_lead() {
+    let mut net = cluster(8, 3);
+    let leader = net.machine(0).leader().expect("a leader");
+    let at = (0..3).find(|at| member(&net, *at) == leader).expect("a member");
+    for _ in 0..30 {
+        net.step(at, Event::Stalled(StallCause::HungDisk));
+        run(&mut net, 1, &Faults::default());
+    }
+    assert!(net.machine((at + 1) % 3).leader().is_some_and(|it| it != leader));
+}

@@ -17,6 +17,7 @@ use crate::control::core::{Core, Phase};
 use crate::control::event::{Effect, Now};
 use crate::control::gossip::RemoteMember;
 use crate::ring::MemberNumber;
+use crate::wire::gossip::StallCause;
 
 /// How long a member must have been the candidate before it leads, if an older member is down or
 /// skipped.
@@ -116,9 +117,12 @@ impl Leadership {
     pub(in crate::control) fn update(&mut self, core: &mut Core) {
         let now = core.me.now;
         let rests = self.stepped_down_until.is_some_and(|until| now < until);
+        // Such a node stays up, but cannot save a vote.
+        let is_disk_hung = matches!(&core.phase, Phase::Member(members) if members.stall_of(members.me) == Some(StallCause::HungDisk));
         let hindered = core.register.fork().is_some()
             || core.register.kept().forgot
             || core.persistence.refusal().is_some()
+            || is_disk_hung
             || !core.has_quorum();
         let unable_since = hindered.then(|| self.unable_since.unwrap_or(now));
         self.unable_since = unable_since;
