@@ -1,4 +1,4 @@
-//! Three nodes, of which one has a wrong system clock.
+//! Nodes with a wrong system clock, or on a machine that is suspended.
 
 use std::fs;
 use std::path::Path;
@@ -105,4 +105,29 @@ fn a_revert_ends_by_the_slowest_clock() {
     assert!(is_left, "a key that has just changed is reverted");
     eventually(&right, &format!("revert k --to {good} --yes"), |it| it.code == 0);
     right.typed("get k").with(3);
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_ttl_that_is_given_after_a_suspend_counts_from_the_present() {
+    let dir = directory();
+    let suspend_file = dir.path().join("suspended");
+    let addrs = [(); 2].map(|()| free_addr().to_string());
+    let mut command =
+        ringdove(&["start", "--name", "n0", "--listen", &addrs[0], "--seeds", &addrs.join(",")]);
+    command.arg("--data").arg(dir.path().join("n0"));
+    command
+        .env("LD_PRELOAD", super::process::preloaded("suspend", dir.path()))
+        .env("SUSPEND_FILE", &suspend_file);
+    let peer = Peer::run_by(command);
+    let other = start_node(dir.path(), &addrs, 1, &[]);
+    peer.typed("status --wait 10m").with(0);
+    // Without another member, no heartbeat can correct the time.
+    other.stop();
+    fs::write(&suspend_file, "").expect("written");
+    let woken = std::time::SystemTime::now() + Duration::from_secs(3600);
+    peer.typed("put k v --ttl 10m -w one").with(0);
+    let read = peer.typed("get k -r one -o json").with(0).json();
+    let deadline = read["values"][0]["expires_at"].as_str().expect("a time");
+    assert!(humantime::parse_rfc3339(deadline).expect("RFC 3339") > woken, "{deadline}");
 }

@@ -334,7 +334,7 @@ fn a_three_way_merge_keeps_removals_and_reports_what_both_sides_changed() {
     fork(&peer, "both", ["[1]", "[1,2]", "[1,3]"]);
     let told = peer.typed("siblings resolve both --merge json").with(4);
     assert!(told.err.contains("$: #1 has [1,2], #2 has [1,3]"), "{}", told.err);
-    assert!(told.err.contains("--merge json-union"), "{}", told.err);
+    assert!(told.err.contains("--merge json-lists"), "{}", told.err);
 }
 
 #[test]
@@ -469,4 +469,25 @@ fn a_revert_takes_the_ttl_from_a_counter_that_began_as_a_plain_value() {
         peer.typed(&format!("revert n --to {good} --yes")).with(0);
         assert_eq!(redis(&["GET n", "TTL n"]), ["$1", "4", ":-1"]);
     }
+}
+
+#[test]
+fn two_additions_are_told_from_what_their_writers_had_read_and_merged_as_advised() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    keep_history(&peer, "1h");
+    let first = peer.typed("put cart [1,2] -o json").with(0).json();
+    let context = first["context"].as_str().expect("a context");
+    for cart in ["[2,3]", "[1,2,4]"] {
+        peer.typed(&format!("put cart {cart} --context={context}")).with(0);
+    }
+    let history = peer.typed("history cart -o json").with(0).json();
+    let versions = &history["versions"];
+    assert!(versions[2]["dot"].is_string(), "{history}");
+    assert_eq!([0, 1].map(|at| &versions[at]["based_on"]), [&versions[2]["dot"]; 2]);
+
+    let refusal = peer.typed("siblings resolve cart --merge json").with(4).err;
+    assert!(refusal.contains("--merge json-lists") && !refusal.contains("json-union"), "{refusal}");
+    peer.typed("siblings resolve cart --merge json-lists").with(0);
+    assert_eq!(peer.typed("get cart").with(0).out, "[2,3,4]");
 }

@@ -239,3 +239,15 @@ fn a_lease_that_was_taken_away_ends_the_command_without_a_grace_period() {
     assert_eq!(told.error()["code"], "lease_lost");
     assert_eq!(told.error()["message"], "job is lost: the lease has ended");
 }
+
+#[test]
+fn a_suspend_of_the_machine_counts_against_the_lease() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let mut command =
+        lease_run(&peer.addr, "--ttl 50m", r#"touch "$SUSPEND_FILE"; exec sleep 600"#);
+    command.env("LD_PRELOAD", super::process::preloaded("suspend", dir.path()));
+    command.env("SUSPEND_FILE", dir.path().join("suspended"));
+    let told = Running::start(command).end().with(10);
+    assert!(told.err.contains("job is lost"), "{}", told.err);
+}

@@ -28,6 +28,7 @@ mod lease_run;
 mod leases;
 mod lines;
 mod logs;
+mod notes;
 mod omissions;
 mod played;
 mod process;

@@ -49,10 +49,13 @@ fn an_idle_disk_that_hangs_is_named_and_avoided_until_it_works_again() {
     };
     let [sick, well, _third] = [0, 1, 2].map(start);
     run(&["status", "--wait", "10m", "--endpoint", &all]).with(0);
-    // A node that has to save a ring stops its heartbeats with its disk, and so is simply down.
+
     until_shown("\nringdove_ring_protocol 9\n", || metrics(&sick));
 
     fs::write(&hang_file, "").expect("written");
+    // Its heartbeats go on although it has a vote and a ring to save. A leader with such a disk cannot
+    // decide the change, so the outcome does not matter.
+    well.typed("bucket set other --strict");
     until_shown("ringdove_member_problem{member=\"n0\",code=\"hung-disk\"} 1", || metrics(&well));
     let status = well.typed("status --check").with(8).out;
     assert!(status.contains("n0 has a disk that hangs"), "{status}");

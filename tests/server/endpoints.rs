@@ -65,3 +65,17 @@ fn clients_move_on_from_a_node_that_is_cut_off() {
     assert!(text.ends_with("call `.available()` on this request"), "{text}");
     assert_eq!(RequestError::from(error).to_string(), text);
 }
+
+#[test]
+fn a_client_does_not_fail_over_to_another_cluster() {
+    let [mut ours, theirs] = [(); 2].map(|()| Cluster::start(&[1]));
+    let endpoints = [&ours, &theirs].map(|it| it.addrs[0].to_string());
+    let client = block_on(Client::connect(&endpoints, client_options())).unwrap();
+    crate::put(&client, "k", "ours", Level::One);
+    ours.nodes[0].take().unwrap().stop();
+    let error = get(&client, "k", Level::One).unwrap_err();
+    assert!(error.to_string().contains("belongs to another cluster"), "{error}");
+    ours.start_node(0);
+    ours.wait_until_whole();
+    assert_eq!(values(&get(&client, "k", Level::One).unwrap()), ["ours"]);
+}

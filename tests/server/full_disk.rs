@@ -29,6 +29,23 @@ impl SmallDisk {
         output_of(mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(directory.path()));
         SmallDisk(directory)
     }
+
+    /// A large file system with a quota, which `statvfs` does not show. `None` if the kernel has no btrfs.
+    fn with_quota(bytes: u32) -> Option<Self> {
+        let image = tempfile::NamedTempFile::new().unwrap();
+        image.as_file().set_len(400 << 20).unwrap();
+        output_of(Command::new("mkfs.btrfs").arg(image.path()));
+        let directory = tempfile::tempdir().unwrap();
+        let mounted = Command::new("mount")
+            .args(["-o", "loop"])
+            .args([image.path(), directory.path()])
+            .status();
+        let disk = mounted.unwrap().success().then(|| SmallDisk(directory))?;
+        for words in ["quota enable", "quota rescan -W", &format!("qgroup limit {bytes}")] {
+            output_of(Command::new("btrfs").args(words.split(' ')).arg(disk.0.path()));
+        }
+        Some(disk)
+    }
 }
 
 impl Drop for SmallDisk {
@@ -292,4 +309,42 @@ fn a_salvage_on_a_full_disk_loses_nothing_and_makes_room_from_older_damaged_logs
     cluster.nodes[2] = Some(start_node(config));
     assert!(std::fs::read(data.join("shard-0.damaged-1/00000001.seg")).unwrap() == damaged);
     cluster.is_repaired(2);
+}
+
+#[test]
+#[ignore = "needs root, to mount a small file system"]
+fn a_node_that_has_filled_its_quota_can_be_restarted_and_emptied() {
+    let Some(disk) = SmallDisk::with_quota(50 << 20) else {
+        return eprintln!("NOT RUN: btrfs cannot be mounted");
+    };
+    let elsewhere = tempfile::tempdir().unwrap();
+    let listen = free_addr();
+    let config = NodeConfig {
+        listen,
+        shards: Some(1),
+        pages: Some(elsewhere.path().to_owned()),
+        ..NodeConfig::new(disk.0.path().join("node"))
+    };
+    let node = start_node(config.clone());
+    let value = "x".repeat(20_000);
+    let mut redis = Redis::to(listen);
+    let refused =
+        (0..5_000).find_map(|number| match redis.ask(&format!("SET k{number} {value}")) {
+            Reply::Error(error) => Some((number, error)),
+            _ => None,
+        });
+    let (written, error) = refused.expect("the quota fills");
+    assert!(written > 500 && error.starts_with("OOM"), "after {written}: {error}");
+    node.stop();
+
+    let node = start_node(config);
+    let mut redis = Redis::to(listen);
+    for number in 0..written {
+        assert_eq!(redis.ask(&format!("DEL k{number}")), Reply::Number(1));
+    }
+    eventually("compaction frees the space", || match redis.ask("SET new value") {
+        Reply::Error(error) => Err(error),
+        _ => Ok(()),
+    });
+    node.stop();
 }

@@ -6,6 +6,7 @@ mod actor_gc;
 mod backups;
 mod bursts;
 mod client_lists;
+mod contexts;
 mod continuity;
 mod coordination;
 mod cut_off;

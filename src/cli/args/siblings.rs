@@ -159,13 +159,8 @@ pub(crate) struct ResolveArgs {
     /// Write this value instead; `-` reads standard input
     #[arg(long, value_name = "VALUE|-", allow_hyphen_values = true)]
     pub value: Option<OsString>,
-    /// Merge JSON: the changes of each value, or all that any has
-    #[arg(
-        long,
-        value_enum,
-        value_name = "json|json-lists|json-union",
-        hide_possible_values = true
-    )]
+    /// Merge JSON values: json, json-lists or json-union
+    #[arg(long, value_enum, value_name = "HOW", hide_possible_values = true)]
     pub merge: Option<MergeKind>,
     /// Merge the values by hand, in an editor
     #[arg(long)]

@@ -344,6 +344,9 @@ fn two_rings_of_one_epoch_are_an_alarm() {
     let mut net = Net::cluster(17, 3);
     assert!(net.run_until(seconds(10.0), Net::settled));
     let beat = probe(&mut net, 1, 0);
+    // A real datagram that is still in flight would show the true ring again.
+    net.kill(1);
+    net.run(0.05);
     let head = GossipHeader { ring: beat.head.ring ^ 1, ..beat.head };
     let forked = Heartbeat { head, ..beat };
     for seq in 0..3 {
@@ -355,7 +358,6 @@ fn two_rings_of_one_epoch_are_an_alarm() {
     let status = net.machine(0).status_part();
     assert!(status.sentences[0].contains("ALARM: n2 has a different ring"), "{status:?}");
     // Ring changes stay stopped, even when that member has been silent for long.
-    net.kill(1);
     for waits in [0.3, 20.0] {
         net.run(waits);
         let sentences = net.machine(0).status_part().sentences;
@@ -641,4 +643,29 @@ fn a_node_that_is_said_to_have_stopped_is_back_after_a_restart() {
     net.kill(1);
     net.start(1);
     assert!(net.run_slices(3.0, all_up), "{:?}", missed(&net));
+}
+
+#[test]
+fn a_process_that_repeats_old_probes_is_told_before_it_uses_a_new_lane() {
+    let mut net = Net::cluster(19, 2);
+    assert!(net.run_until(seconds(10.0), Net::settled));
+    let view = |net: &Net| net.nodes[1].view.clone().expect("founded");
+    let witness = net.nodes[0].view.as_ref().expect("founded").me;
+    // A probe that is merely late proves nothing.
+    let late = probe(&mut net, 1, 0);
+    net.run(3.0);
+    net.step(0, Event::Datagram(addr(1), Datagram::Probe(late.clone()).encode()));
+    net.run(1.0);
+    assert!(!view(&net).rolled_back);
+
+    // This one is from the time that the rollback has undone.
+    let undone = Heartbeat { seq: late.seq + 1_000, ..late };
+    net.step(0, Event::Datagram(addr(1), Datagram::Probe(undone).encode()));
+    net.step(1, Event::Lane(witness, false));
+    net.step(1, Event::Lane(witness, true));
+    assert!(!view(&net).is_up(witness));
+    assert!(net.run_until(seconds(5.0), |net| view(net).is_up(witness)));
+    assert_eq!((view(&net).rolled_back, view(&net).memory_rollbacks), (true, 1));
+    let findings = net.machine(1).doctor();
+    assert!(findings.iter().any(|it| it.code == "votes-lost"), "{findings:?}");
 }

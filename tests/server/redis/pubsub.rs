@@ -167,3 +167,16 @@ fn sentinels_events_and_oversized_messages_are_refused() {
     redis.send(&[b"PUBLISH", b"news", &message]);
     assert!(redis.reply().text().starts_with("ERR "));
 }
+
+#[test]
+#[ignore = "takes 45 s, which the kernel measures"]
+fn a_subscriber_that_pauses_its_reading_loses_no_message() {
+    let cluster = Cluster::start(&[1]);
+    let mut paused = subscriber(cluster.addrs[0], "SUBSCRIBE news");
+    let text = "x".repeat(1_000);
+    Redis::to(cluster.addrs[0]).pipeline(&vec![format!("PUBLISH news {text}"); 2_000]);
+    std::thread::sleep(std::time::Duration::from_secs(45));
+    for _ in 0..2_000 {
+        assert_eq!(next(&mut paused), format!("message news {text}"));
+    }
+}

@@ -115,3 +115,22 @@ fn a_token_turns_on_and_gets_the_events_of_only_its_buckets() {
     assert_eq!(messages(&mut limited), [""; 0]);
     assert_eq!(messages(&mut unlimited), ["m-db2"]);
 }
+
+#[test]
+fn the_notification_channels_of_a_bucket_need_the_rights_to_it() {
+    let secret = ClusterSecret::random();
+    let cluster = safe(&[1], &secret);
+    let open =
+        |buckets| logged_in(cluster.addrs[0], &secret, &token(&secret, Role::Write, buckets), 0);
+    let [mut service, mut spy, mut limited, mut unlimited] =
+        ["*", "default", "default", "*"].map(open);
+    exchange(&mut service, "SUBSCRIBE __keyspace@1__:ann\r\n", ":1");
+    exchange(&mut spy, "PSUBSCRIBE *\r\n", ":1");
+    exchange(&mut limited, "PUBSUB CHANNELS\r\n", "*0");
+    exchange(&mut limited, "PUBSUB NUMSUB __keyspace@1__:ann\r\n", ":0");
+    for channel in ["__keyspace@1__:ann", "__keyevent@bucket-carts__:del"] {
+        exchange(&mut limited, &format!("PUBLISH {channel} m-forged\r\n"), "-NOPERM");
+    }
+    exchange(&mut unlimited, "PUBLISH __keyspace@1__:ann m-end\r\n", ":1");
+    assert_eq!(messages(&mut service), [""; 0]);
+}

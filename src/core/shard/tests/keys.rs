@@ -351,3 +351,21 @@ fn a_list_does_not_hold_up_its_shard_while_its_rows_are_read() {
         assert!(waits(&cluster).iter().zip(before).all(|(now, before)| *now > before), "{asked:?}");
     }
 }
+
+#[test]
+fn a_list_for_deletion_has_a_key_until_a_quorum_has_its_delete() {
+    let mut cluster = Cluster::new(Plan { nodes: 3, ..Plan::default() });
+    write(&mut cluster, 1, 1, "k", Some("v"));
+    for (request, reached, missed, expected) in
+        [(2, &[1][..], &[2, 3][..], [0, 1]), (3, &[1, 2], &[3], [0, 0])]
+    {
+        cluster.split(reached, missed);
+        write(&mut cluster, 1, request, "k", None);
+        cluster.heal();
+        let listed = [false, true].map(|for_deletion| {
+            let asked = KeyQuery { for_deletion, ..query("", "", 10) }.into_request(None);
+            parts(&mut cluster, (1, 1), &asked)[0].keys.len()
+        });
+        assert_eq!(listed, expected);
+    }
+}
