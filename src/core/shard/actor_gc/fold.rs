@@ -19,7 +19,8 @@
 //! folded, so its data must not be trusted (`shard::rebalancing::slot_reset` says why). Its ring may be as old
 //! as its data, and it cannot know that it is stale before it gets the newer ring. Until then,
 //! members with the newer ring ignore its data ([`is_outdated`]). What it had reported no longer
-//! counts either, so a report is forgotten when its lane breaks or its sender is catching up.
+//! counts either, so a report is forgotten when its lane breaks, and all reports are when a peer is
+//! catching up.
 //!
 //! Invariant: the dot sets of an incoming message are resolved with the list in this shard's log. A
 //! message that covers more retired actors comes from a node with a newer ring, and has no effect.
@@ -241,7 +242,10 @@ impl Folding {
         let mut room = core.config.page_bytes;
         let mut reports = Vec::new();
         for slot in wanted.slots.into_iter().take(SLOTS_PER_ROUND) {
-            if !core.is_in_shard(slot) || !view.share(slot, from) {
+            // After a rebuild, the report would lack dots that this replica has passed on before.
+            let may_be_rebuilt =
+                core.is_recovering_slot(slot) && core.recovery.with_retired_dots.contains(&slot);
+            if !core.is_in_shard(slot) || !view.share(slot, from) || may_be_rebuilt {
                 continue;
             }
             let retired = core.store.retired();
@@ -377,7 +381,7 @@ impl Folding {
         }
     }
 
-    /// Forgets all reports and requests, because they do not cover newly listed actors.
+    /// Forgets all reports and requests, for example because they do not cover newly listed actors.
     pub(in crate::shard) fn forget_reports(&mut self) {
         self.reports.clear();
         self.asked.clear();

@@ -76,7 +76,8 @@ impl AntiEntropy {
             return;
         }
         if recovering {
-            self.folding.forget_reports_of(from);
+            // It may pass dots on to a replica that has already reported, and then drop them in a rebuild.
+            self.folding.forget_reports();
         }
         let own = partition_fingerprints(core, &view.ring, class, classes);
         let (mut slots, mut partitions) = (Vec::new(), Vec::new());
