@@ -129,6 +129,8 @@ pub(super) struct Core {
     pub(super) is_returning: bool,
     /// Until when members that seem down may just not be connected yet (`forward::reconnect`).
     pub(super) reconnects_until: Duration,
+    /// Until when no write relies on the local copy alone, because this node has been away.
+    pub(super) distrusts_copy_until: Duration,
     pub(super) relays: Relays,
     pub(super) metrics: Metrics,
     pub(super) effects: Vec<Effect>,
@@ -205,6 +207,7 @@ impl Core {
             slow_peers: SlowPeers::default(),
             is_returning: false,
             reconnects_until: Duration::ZERO,
+            distrusts_copy_until: Duration::ZERO,
             relays: Relays::default(),
             metrics: Metrics::default(),
             effects: Vec::new(),

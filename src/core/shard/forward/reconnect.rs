@@ -2,7 +2,8 @@
 //!
 //! The lanes reopen one by one. In between, the node would take replicas that work for down, and
 //! serve from its old copy with the help of the first fallback that it reaches. So for a few seconds
-//! a request waits until its level of replicas is up, as the clients of a restarted node do.
+//! a request waits until its level of replicas is up, as the clients of a restarted node do. An
+//! available one waits for one replica.
 //!
 //! Invariant: a request that is held back has had no effect, and keeps its order with the others for
 //! its key. Not here: requests that have already begun (`commands::survey`, `put`).
@@ -16,7 +17,7 @@ use crate::shard::core::Core;
 use crate::shard::in_flight::typed::timeout_ms;
 use crate::shard::quorum::zones::{replicas_in_scope, replicas_needed};
 use crate::shard::replies::{Head, ReplyTo};
-use crate::wire::{FailureReason, Request};
+use crate::wire::{Action, FailureReason, Request};
 
 /// The interval at which the requests that are held back are looked at again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -50,6 +51,7 @@ impl Reconnect {
         if holds(Rule::AwaitReplicas) {
             core.reconnects_until =
                 core.now.elapsed + core.config.reconnect_wait * core.config.timeout_factor;
+            core.distrusts_copy_until = core.reconnects_until;
         }
     }
 
@@ -96,6 +98,9 @@ impl Reconnect {
     ) -> Option<Admitted> {
         let now = core.now.elapsed;
         let token = admitted.head.token;
+        if now < core.distrusts_copy_until {
+            read_at_write_level(&mut admitted.request);
+        }
         let may_wait = (core.is_reconnecting() || !self.held.is_empty() || now > admitted.arrived)
             && matches!(admitted.reply_to, ReplyTo::Client(_))
             && admitted.request.wait_ms().is_none();
@@ -116,10 +121,10 @@ impl Reconnect {
         let view = core.view.as_ref().expect("admitted only with a ring");
         let up = replicas_in_scope(view, token.slot(), keyed.options).filter(|it| view.is_up(*it));
         let needed = replicas_needed(view, token.slot(), keyed.level, keyed.options).unwrap_or(0);
+        let needed = if keyed.options.available { needed.min(1) } else { needed };
         // The last part of the timeout is left for what can be done without the replicas.
         let must_wait = core.is_reconnecting()
             && up.count() < needed
-            && !keyed.options.available
             && now + timeout / core.config.hedge_divisor < deadline;
         if must_wait || self.held_keys.contains(&token) {
             if self.held.is_empty() {
@@ -135,5 +140,21 @@ impl Reconnect {
             *hop.timeout_ms = timeout_ms(now, deadline);
         }
         Some(admitted)
+    }
+}
+
+/// Lets a write that would read only the local copy ask as many replicas as it writes to.
+fn read_at_write_level(request: &mut Request) {
+    let operation = match request {
+        Request::Operation(operation) => operation,
+        Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => return,
+    };
+    let read = match &mut operation.action {
+        Action::Renew(renew) => &mut renew.read,
+        Action::Commands(commands) if commands.writes() => &mut commands.read,
+        Action::Commands(_) | Action::Watch(_) => return,
+    };
+    if read.is_one() {
+        *read = operation.level;
     }
 }
