@@ -155,6 +155,7 @@ pub const SCRIPTED: &[(Rule, &str)] = &[
     (Rule::ConfirmAfterDeadline, "a_removal_confirms_its_slot_after_the_deadline"),
     (Rule::SenderHasNoMore, "the_sender_of_a_batched_update_confirms_it_if_their_clocks_agree"),
     (Rule::ConfirmDurably, "a_write_that_finds_nothing_waits_for_the_fsyncs"),
+    (Rule::NoBlindRemoval, "a_removal_that_finds_nothing_counts_no_fallback"),
     (Rule::EndedForAll, "an_ended_collection_stays_ended_when_the_clock_goes_back"),
     (Rule::ReadsValidate, "a_read_across_slots_that_lost_a_lock_begins_again"),
     (Rule::RecordKept, "a_commit_record_stays_until_every_slot_has_committed"),
@@ -362,6 +363,8 @@ const WATCHES: &[Rule] = &[Rule::WatchReadsAgain, Rule::WatchWakes, Rule::FeedRe
 
 /// Rules that random histories hardly ever need. They get only a third of the runs.
 const RARELY_NEEDED: &[Rule] = &[
+    Rule::ConfirmDurably,
+    Rule::NoBlindRemoval,
     Rule::Attempts,
     Rule::EqualIsTwo,
     Rule::AnswerNonce,

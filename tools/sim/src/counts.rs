@@ -116,10 +116,6 @@ counts! {
     restarts "restarts",
     /// Starts that kept the actor ID of the start before.
     actors_kept "actor IDs kept",
-    /// Nodes that went back to a snapshot with their memory.
-    snapshot_rollbacks "rollbacks with memory",
-    /// Removals and changes of a TTL that were repeated after an unknown outcome.
-    repeated_calls "repeated calls",
     /// Nodes paused.
     pauses "pauses",
     /// Fsyncs that failed.
@@ -248,6 +244,10 @@ counts! {
     second_lists "second attempts at a sparse list",
     /// Stages of directed histories.
     stages "stages of directed histories",
+    /// Nodes that went back to a snapshot with their memory.
+    snapshot_rollbacks "rollbacks with memory",
+    /// Removals and changes of a TTL that were repeated after an unknown outcome.
+    repeated_calls "repeated calls",
     /// Reads that showed several types of one key.
     mixed_reads "reads of several types",
     /// Calls that were rejected because their key had only other types.

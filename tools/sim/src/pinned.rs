@@ -61,8 +61,7 @@ const PINNED: &[(Rule, u64)] = &[
     (Rule::HandBack, 0),
     (Rule::ConfirmAfterArrival, 6),
     (Rule::ConfirmNoOp, 0),
-    (Rule::NoBlindRemoval, 0),
-    (Rule::AwaitReplicas, 0),
+    (Rule::AwaitReplicas, 153),
     (Rule::NewActorAfterRollback, 2),
 ];
 
