@@ -20,6 +20,9 @@ const GREETING_BYTES_MAX: usize = 64 * 1024;
 /// RFC 8305 (Happy Eyeballs) recommends.
 const ADDRESS_STAGGER: Duration = Duration::from_millis(250);
 
+/// What the reason of a failed dial says of a node in the wrong cluster.
+pub(super) const OTHER_CLUSTER: &str = "belongs to another cluster";
+
 /// What the client presents to every node that it dials, and what it expects of them.
 #[derive(Debug)]
 pub(super) struct ClientIdentity {
@@ -45,9 +48,9 @@ impl ClientIdentity {
         };
         let name = &node.name;
         let why = match node.cluster {
-            Some(other) => format!(
-                "{name} belongs to another cluster ({other}) than this client began with ({own})"
-            ),
+            Some(other) => {
+                format!("{name} {OTHER_CLUSTER} ({other}) than this client began with ({own})")
+            }
             None => {
                 format!("{name} has not joined the cluster that this client began with ({own})")
             }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
+use super::dial::OTHER_CLUSTER;
 use super::invalid::InvalidRequest;
 use super::response::PutResponse;
 use crate::wire::{CommandError, FailureReason, HistoryError, legacy};
@@ -122,6 +123,11 @@ impl RequestError {
         matches!(self, Self::Unreachable { tried } if tried.iter().any(|it| it.access_denied))
     }
 
+    /// Whether all endpoints now lead to other clusters than this client's.
+    pub(crate) fn is_other_cluster(&self) -> bool {
+        matches!(self, Self::Unreachable { tried } if !tried.is_empty() && tried.iter().all(|it| it.why.contains(OTHER_CLUSTER)))
+    }
+
     /// Whether the same request is safe to retry, and may well succeed later or at another node.
     pub fn retryable(&self) -> bool {
         match self {
@@ -214,6 +220,9 @@ impl RequestError {
             Self::Unreachable { tried } if tried.iter().any(wants_credentials) => {
                 "use the cluster's secret file, or a token that `ringdove token new --role write` \
                  makes with it"
+            }
+            Self::Unreachable { .. } if self.is_other_cluster() => {
+                "check the addresses, or start the client again if you mean that cluster"
             }
             Self::Unreachable { .. } if self.is_locked_out() => {
                 "use another node, or restart this one with `native` among its --fronts"

@@ -130,10 +130,12 @@ fn the_proxy_has_the_rights_of_its_command_and_serves_no_other_site() {
 }
 
 #[test]
-fn the_proxy_moves_on_to_the_next_endpoint_and_says_when_none_answers() {
-    let (first, second) = (directory(), directory());
-    let nodes = [Peer::start(first.path()), Peer::start(second.path())];
-    let endpoints = format!("{},{}", nodes[0].addr, nodes[1].addr);
+fn the_proxy_moves_on_to_the_next_endpoint_of_its_cluster_and_says_when_none_answers() {
+    let mut three = super::stable::Three::start();
+    let nodes = [0, 1].map(|at| three.peers[at].take().expect("it runs"));
+    let dir = directory();
+    let stranger = Peer::start(dir.path());
+    let endpoints = format!("{},{},{}", nodes[0].addr, nodes[1].addr, stranger.addr);
     let proxy = Proxy::start(ringdove(&["console", "--endpoint", &endpoints]));
     for node in nodes {
         let id = json_of(&get(&node, "/v1/node", "*/*"))["id"].clone();
@@ -143,6 +145,8 @@ fn the_proxy_moves_on_to_the_next_endpoint_and_says_when_none_answers() {
         assert_eq!(node.stop(), 0);
     }
     assert_eq!(json_of(&proxy.ask("GET /v1/status", "", ""))["error"]["code"], "unreachable");
+    let refused = proxy.ask("PUT /v1/kv/b/k", "", "tea");
+    assert!(refused.contains("belongs to another cluster"), "{refused}");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use ringdove::client::{Client, Level, RequestError};
 use ringdove::rt::{self, block_on};
+use ringdove::server::NodeConfig;
 
 use super::{Cluster, get, key, values};
 use crate::tools::client_options;
@@ -75,6 +76,21 @@ fn a_client_does_not_fail_over_to_another_cluster() {
     ours.nodes[0].take().unwrap().stop();
     let error = get(&client, "k", Level::One).unwrap_err();
     assert!(error.to_string().contains("belongs to another cluster"), "{error}");
+    // A wait for a lease ends once no endpoint can lead to its cluster.
+    let dir = tempfile::tempdir().unwrap();
+    let config = NodeConfig::new(dir.path().join("node"));
+    let stranger = crate::start_node(NodeConfig {
+        listen: ours.addrs[0],
+        shards: Some(1),
+        pages: Some(dir.path().to_owned()),
+        ..config
+    });
+    let lease = client.lease(&ringdove::key::Key::new("serial:default", b"job").unwrap());
+    let error =
+        block_on(lease.acquire(crate::tools::TIMEOUT).wait(std::time::Duration::MAX).send())
+            .unwrap_err();
+    assert!(error.to_string().contains("belongs to another cluster"), "{error}");
+    stranger.stop();
     ours.start_node(0);
     ours.wait_until_whole();
     assert_eq!(values(&get(&client, "k", Level::One).unwrap()), ["ours"]);

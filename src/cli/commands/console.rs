@@ -23,10 +23,10 @@ pub(super) async fn console(
     }
     let credentials = credentials(common)?;
     // A wrong endpoint or token is reported here, with the usual advice, and not in the browser.
-    drop(connect_with(common, credentials.clone()).await?);
+    let id = connect_with(common, credentials.clone()).await?.node().and_then(|node| node.cluster);
     let proxy = console_port::open(args.listen).await?;
     console_port::announce(&proxy, output);
     let endpoints = common.endpoint.iter().map(|endpoint| with_port(endpoint)).collect();
-    proxy.serve(Upstream::Cluster(endpoints, credentials), proxy_timeouts(common)).await;
+    proxy.serve(Upstream::Cluster { endpoints, credentials, id }, proxy_timeouts(common)).await;
     Ok(Exit::Ok)
 }

@@ -283,7 +283,9 @@ impl From<RequestError> for CliError {
             }
         };
         let next = match &error {
-            RequestError::Unreachable { .. } if !error.is_locked_out() => {
+            RequestError::Unreachable { .. }
+                if !error.is_locked_out() && !error.is_other_cluster() =>
+            {
                 "start a node with `ringdove start`, or name another with --endpoint HOST:PORT"
                     .to_owned()
             }

@@ -117,7 +117,9 @@ impl<E: From<RequestError>> AcquireRequest<E> {
                     let watcher = watcher.get_or_insert_with(|| self.watcher());
                     let _ = rt::timeout(limit, until_free(watcher, limit, backoff.pause())).await;
                 }
-                Err(error) if time_left.is_zero() || !error.retryable() => {
+                Err(error)
+                    if time_left.is_zero() || !error.retryable() || error.is_other_cluster() =>
+                {
                     return Err(unknown.unwrap_or(error));
                 }
                 Err(error) => {

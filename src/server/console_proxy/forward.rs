@@ -25,6 +25,7 @@ use crate::http::FullResponse;
 use crate::http::feed::wants_events;
 use crate::http::problem::Problem;
 use crate::http::query::Query;
+use crate::ring::ClusterId;
 use crate::security::Credentials;
 use crate::server::network::http_client::{HttpClient, ResponseLimits, SendError, StreamedBody};
 use crate::timeouts::TimeoutFactor;
@@ -57,6 +58,7 @@ pub(crate) struct ProxyTimeouts {
 #[derive(Debug)]
 pub(super) struct Forwarder {
     timeouts: ProxyTimeouts,
+    cluster: Option<ClusterId>,
     client: HttpClient,
     /// The endpoint to try first. It changes only after a failure, so that the page keeps showing
     /// the view of one node.
@@ -64,8 +66,13 @@ pub(super) struct Forwarder {
 }
 
 impl Forwarder {
-    pub(super) fn new(timeouts: ProxyTimeouts) -> Self {
-        Forwarder { timeouts, client: HttpClient::default(), preferred: AtomicUsize::new(0) }
+    pub(super) fn new(timeouts: ProxyTimeouts, cluster: Option<ClusterId>) -> Self {
+        Forwarder {
+            timeouts,
+            cluster,
+            client: HttpClient::default(),
+            preferred: AtomicUsize::new(0),
+        }
     }
 
     /// Returns the response of a node.
@@ -139,6 +146,7 @@ impl Forwarder {
             // The addresses are tried one after the other, so each has a deadline of its own.
             connect: DialDeadline::after(self.timeouts.connect),
             needs_live_node: true,
+            cluster: self.cluster,
             time: RESPONSE_TIMEOUT * self.timeouts.factor + wait,
             bytes: RESPONSE_BYTES_MAX,
         };

@@ -31,6 +31,7 @@ use crate::http::console::{self, Resource};
 use crate::http::problem::{Problem, wrong_method};
 use crate::http::typed::writes::BODY_BYTES_MAX;
 use crate::http::{FullResponse, content, guard, json};
+use crate::ring::ClusterId;
 use crate::rt::{self, TcpListener, TcpStream};
 use crate::security::Credentials;
 use crate::server::network::socket_owner;
@@ -57,8 +58,8 @@ pub(crate) trait DemoControls: Send + Sync {
 
 /// The cluster behind a proxy.
 pub(crate) enum Upstream {
-    /// A real cluster: its nodes as `HOST:PORT`, and the credentials that it needs.
-    Cluster(Vec<String>, Option<Credentials>),
+    /// A real cluster: its nodes as `HOST:PORT`, the credentials that it needs, and its ID if it has one yet.
+    Cluster { endpoints: Vec<String>, credentials: Option<Credentials>, id: Option<ClusterId> },
     /// The demo, which everybody who reaches the proxy may use.
     Demo(Arc<dyn DemoControls>),
 }
@@ -88,7 +89,11 @@ impl ConsoleProxy {
 
     /// Serves browsers until the process ends.
     pub(crate) async fn serve(self, upstream: Upstream, timeouts: ProxyTimeouts) {
-        let shared = Arc::new(Shared { upstream, forwarder: Forwarder::new(timeouts) });
+        let cluster = match upstream {
+            Upstream::Cluster { id, .. } => id,
+            Upstream::Demo(_) => None,
+        };
+        let shared = Arc::new(Shared { upstream, forwarder: Forwarder::new(timeouts, cluster) });
         let connections = Arc::new(AtomicUsize::new(0));
         loop {
             match self.listener.accept().await {
@@ -114,7 +119,7 @@ async fn serve(
     _permit: Permit,
 ) {
     let admitted = match shared.upstream {
-        Upstream::Cluster(..) => rt::blocking(move || check_owner(from, to)).await,
+        Upstream::Cluster { .. } => rt::blocking(move || check_owner(from, to)).await,
         Upstream::Demo(_) => Ok(()),
     };
     let service = service_fn(|request| async {
@@ -162,14 +167,14 @@ impl Shared {
             }
             ("/", _) => Ok(console::redirect("console")),
             (path, Upstream::Demo(_)) => file(Resource::of_demo(path)),
-            (path, Upstream::Cluster(..)) => file(Resource::of(path)),
+            (path, Upstream::Cluster { .. }) => file(Resource::of(path)),
         };
         response.map(whole)
     }
 
     async fn forward(&self, mut head: Parts, body: Bytes) -> Result<Forwarded, Problem> {
         match &self.upstream {
-            Upstream::Cluster(endpoints, credentials) => {
+            Upstream::Cluster { endpoints, credentials, .. } => {
                 self.forwarder.send(endpoints, credentials.as_ref(), &head, body).await
             }
             Upstream::Demo(demo) => {

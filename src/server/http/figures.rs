@@ -122,6 +122,7 @@ async fn fetch(context: &NodeContext, member: &Member) -> Option<Figures> {
     let limits = ResponseLimits {
         connect: DialDeadline::after(time),
         needs_live_node: false,
+        cluster: None,
         time,
         bytes: FIGURES_BYTES_MAX,
     };

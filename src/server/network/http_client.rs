@@ -19,12 +19,16 @@ use smol_hyper::rt::FuturesIo;
 
 use crate::dial::{DialDeadline, DialError, DialStep};
 use crate::http::FullResponse;
+use crate::ring::ClusterId;
 use crate::rt;
 use crate::security::Credentials;
 
 /// How long an idle connection is used again. A node closes it after 60 s, and a request that is
 /// sent at that moment would have an unknown outcome.
 const MAX_IDLE: Duration = Duration::from_secs(30);
+
+/// The header of `/health/live` that names the node's cluster. Earlier releases do not send it.
+pub(in crate::server) const CLUSTER_HEADER: &str = "ringdove-cluster";
 
 /// Why a request has no response.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +49,8 @@ pub(in crate::server) struct ResponseLimits {
     /// Whether a node must have answered on a new connection by then. Otherwise one that hangs is noticed
     /// only after it may have received the request.
     pub(in crate::server) needs_live_node: bool,
+    /// The cluster to which the node of a new connection must belong.
+    pub(in crate::server) cluster: Option<ClusterId>,
     pub(in crate::server) time: Duration,
     pub(in crate::server) bytes: usize,
 }
@@ -156,13 +162,21 @@ impl Connection {
         rt::spawn(driving.or(async move { _ = closed.recv().await })).detach();
         let mut connection = Connection { to, sender, authorization, _open: open };
         // The kernel completes a TCP connection by itself, but a TLS handshake needs the node.
-        if limits.needs_live_node && credentials.is_none() {
+        if limits.needs_live_node && credentials.is_none() || limits.cluster.is_some() {
             let probe = Request::get("/health/live").body(Bytes::new()).expect("a valid path");
             let failed = |error: DialError| SendError::NotSent(error.why);
-            rt::timeout(deadline.left(), connection.exchange(probe, limits.bytes))
+            let answer = rt::timeout(deadline.left(), connection.exchange(probe, limits.bytes))
                 .await
                 .map_err(|_| failed(deadline.missed(DialStep::Hello)))?
                 .map_err(|error| failed(DialError::of(DialStep::Hello, error)))?;
+            let theirs = answer.headers().get(CLUSTER_HEADER).and_then(|it| it.to_str().ok());
+            if let Some((own, theirs)) = limits.cluster.zip(theirs)
+                && own.to_string() != theirs
+            {
+                return Err(SendError::NotSent(format!(
+                    "it belongs to another cluster ({theirs}) than this client began with ({own})"
+                )));
+            }
         }
         Ok(connection)
     }
