@@ -165,14 +165,19 @@ impl<E: From<RequestError>> RenewRequest<'_, E> {
     ///
     /// After an unknown outcome the request may be repeated. A condition may then fail because the
     /// first attempt has succeeded.
-    pub async fn send(mut self) -> Result<RenewResponse, E> {
+    pub async fn send(self) -> Result<RenewResponse, E> {
+        Ok(RenewResponse::from_reply(&self.reply().await?))
+    }
+
+    /// Sends the request. The node's reply also tells whether one that changed nothing was short.
+    pub(crate) async fn reply(mut self) -> Result<PutReply, E> {
         self.renew.read = self.read.unwrap_or_default();
         let operation = Operation::new(self.key, Action::Renew(self.renew))
             .with_level(self.write.sent_level(), self.write.strict)
             .with_options(self.write.options_with_read(self.read))
             .with_timeout_ms(self.timeout_ms);
         match self.client.execute(Request::Operation(operation)).await? {
-            Response::PutReply(reply) => Ok(RenewResponse::from_reply(&reply)),
+            Response::PutReply(reply) => Ok(reply),
             other => {
                 let why = format!("the node answered a renewal with {}", other.kind());
                 Err(retry_policy::unknown(0, true, why, None).into())

@@ -104,15 +104,14 @@ impl RenewalSummary {
             return Err(self.write.timed_out(reply));
         }
         let key = &self.key;
-        match RenewResponse::from_reply(reply) {
+        let mut response = match RenewResponse::from_reply(reply) {
             RenewResponse::Renewed { replicas, fallbacks, needed } => {
                 let mut response =
                     json(render::renewed_json(replicas, fallbacks, needed, reply.is_short()));
                 set(response.headers_mut(), "ringdove-answered", replicas);
                 set(response.headers_mut(), "ringdove-fallbacks", fallbacks);
                 set(response.headers_mut(), "ringdove-needed", needed);
-                set_short(response.headers_mut(), reply.is_short());
-                Ok(writes::with_deadline(response, self.expires_at))
+                writes::with_deadline(response, self.expires_at)
             }
             RenewResponse::NotFound => {
                 let (which, hint) = match self.has_context {
@@ -120,15 +119,18 @@ impl RenewalSummary {
                     false => ("", "PUT a value with ringdove-ttl to /v1/kv/BUCKET/KEY"),
                 };
                 let message = format!("{key} has no value{which}; nothing was written");
-                Err(Problem::new(StatusCode::NOT_FOUND, "not_found", message, hint))
+                Problem::new(StatusCode::NOT_FOUND, "not_found", message, hint).response()
             }
-            RenewResponse::ConditionNotMet => Err(Problem::new(
+            RenewResponse::ConditionNotMet => Problem::new(
                 StatusCode::PRECONDITION_FAILED,
                 "condition_not_met",
                 format!("{key} {}; nothing was written", render::unmet_conditions(self.conditions)),
                 "a GET of the key shows its ringdove-expires-at; leave out ?if to change it anyway",
-            )),
-        }
+            )
+            .response(),
+        };
+        set_short(response.headers_mut(), reply.is_short());
+        Ok(response)
     }
 }
 
@@ -154,5 +156,10 @@ mod tests {
         assert_eq!(problem.status, StatusCode::GATEWAY_TIMEOUT);
         assert!(problem.retryable && problem.partly_written, "{problem:?}");
         assert_eq!(problem.hint, "read the key, or repeat the request");
+
+        let found_nothing_alone = PutReply { outcome: Outcome::Ok, owners: 1, ..reply };
+        let response = summary.answer(&found_nothing_alone).unwrap();
+        assert_eq!(response.status(), StatusCode::NOT_FOUND);
+        assert_eq!(response.headers()["ringdove-short"], "true");
     }
 }

@@ -30,12 +30,14 @@ fn a_key_that_looks_like_one_of_another_bucket_is_told_apart() {
         ("get sessions/ann", 3),
         ("expire sessions/ann 1m", 3),
         ("delete sessions/ann", 0),
+        ("explain sessions/ann", 0),
         ("set remove sessions/ann a", 0),
         ("put sessions/ann v", 0),
     ] {
         assert_notes(&peer, line, code, "`ann -b sessions`");
     }
     assert_notes(&peer, "put cart/ann v", 0, "");
+    assert_notes(&peer, "delete --prefix carts/ --yes", 0, "name another bucket with -b");
 }
 
 #[test]
@@ -43,6 +45,7 @@ fn a_ttl_of_months_and_a_dropped_option_are_named() {
     let dir = directory();
     let peer = Peer::start(dir.path());
     assert_notes(&peer, "put k v --ttl 30m", 0, "");
+    assert_notes(&peer, "put k v --ttl 1y", 0, "about 12 months");
     for line in ["put k v --ttl 30M", "expire k 30M", "bucket set b --ttl 30M --strict --available"]
     {
         assert_notes(&peer, line, 0, "30 months: counted from now, it expires at 2");

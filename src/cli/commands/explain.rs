@@ -10,6 +10,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::{self, Remarks};
 use crate::cli::requests::past::shown_ancestry;
+use crate::cli::requests::writes::note_lookalike;
 use crate::cli::typed::{is_unsupported, note_short, origins};
 use crate::client::RequestError;
 use crate::wire::{Answer, CommandError, Question};
@@ -66,6 +67,7 @@ pub(crate) async fn explain(
     let Answer::Explain(explanation) = client.ask(question).await? else {
         return Err(wrong_answer());
     };
+    note_lookalike(common, &client, &key, output).await;
     let ancestry = shown_ancestry(&client, &key, output).await;
     output.print(match output.format {
         Format::Table => {

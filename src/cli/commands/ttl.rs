@@ -15,7 +15,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::{self, key_command};
 use crate::cli::requests::writes::{describe_acks, note_short};
-use crate::cli::words;
+use crate::cli::{typed, words};
 use crate::client::{RenewResponse, RequestError};
 use crate::key::Key;
 
@@ -55,7 +55,11 @@ pub(super) fn note_long_ttl(command: &Command, output: &mut Output) {
         _ => None,
     };
     if let Some(ttl) = ttl.filter(|ttl| *ttl >= MONTH) {
-        let months = words::count(ttl.as_secs() / MONTH.as_secs(), "month", "months");
+        let months = words::count(
+            ttl.saturating_add(MONTH / 2).as_secs() / MONTH.as_secs(),
+            "month",
+            "months",
+        );
         let at = words::time(Expiry::After(ttl).deadline());
         output.note(&format!("the TTL is about {months}: counted from now, it expires at {at}"));
     }
@@ -92,7 +96,9 @@ async fn renew(
         .conditions(conditions)
         .context(context.unwrap_or_default())
         .consistency(args.read.read_level, args.level.with(args.options));
-    let response = request.await.map_err(|error| failed(&key, error))?;
+    let reply = request.reply().await.map_err(|error| failed(&key, error))?;
+    let response = RenewResponse::from_reply(&reply);
+    typed::note_short(reply.is_short() && reply.dot.is_none(), output);
     match response {
         RenewResponse::Renewed { replicas, fallbacks, needed } => {
             output.print(match output.format {

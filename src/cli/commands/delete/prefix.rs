@@ -19,7 +19,7 @@ use crate::cli::requests::key_pages::{
     KeyPages, KeyRange, PAGE_KEYS, bounds_of, no_space, progress,
 };
 use crate::cli::words::count;
-use crate::key::Key;
+use crate::key::{DEFAULT_BUCKET, Key};
 use crate::shell;
 use crate::wire::KeyBounds;
 
@@ -56,6 +56,9 @@ pub(crate) async fn delete_prefix(
     };
     let mut pages = KeyPages::new(&client, range.clone(), String::new())?.for_deletion();
     let (keys, found) = collect(&client, &mut pages, output).await?;
+    if found == 0 && bucket == DEFAULT_BUCKET && range.prefix.contains(&b'/') {
+        output.note("no key of the bucket default has this prefix; name another bucket with -b");
+    }
     if found > 0 && !args.yes {
         let parts = [
             ("with the prefix", &range.prefix),
