@@ -210,13 +210,13 @@ fn a_lane_that_is_seconds_behind_is_named_although_answers_keep_arriving() {
 #[test]
 fn partitions_whose_quorum_hangs_are_unavailable() {
     let mut net = cluster(7, 5);
-    let row = net.nodes[0].view.as_ref().expect("founded").ring.partitions[0].row.clone();
-    let hung = Vec::from_iter((1..5).filter(|at| row.contains(&member(&net, *at))).take(2));
-    hung.into_iter().for_each(|at| net.step(at, Event::Stalled(StallCause::HungDisk)));
-    run(&mut net, 1, &Faults::default());
-    let status = net.machine(0).status_part();
-    assert_eq!(status.health, "unavailable");
-    assert!((1..status.partitions).contains(&status.partitions_unavailable), "{status:?}");
+    // The only partition is on the first three nodes.
+    for (hung, expected) in [(4, ("degraded", 0)), (1, ("degraded", 0)), (2, ("unavailable", 1))] {
+        net.step(hung, Event::Stalled(StallCause::HungDisk));
+        run(&mut net, 1, &Faults::default());
+        let status = net.machine(0).status_part();
+        assert_eq!((status.health.as_str(), status.partitions_unavailable), expected, "{status:?}");
+    }
 }
 
 #[test]
