@@ -669,3 +669,18 @@ fn a_process_that_repeats_old_probes_is_told_before_it_uses_a_new_lane() {
     let findings = net.machine(1).doctor();
     assert!(findings.iter().any(|it| it.code == "votes-lost"), "{findings:?}");
 }
+
+#[test]
+fn the_shards_use_a_reopened_lane_as_soon_as_the_status_counts_it() {
+    let mut net = Net::cluster(20, 2);
+    assert!(net.run_until(seconds(10.0), Net::settled));
+    let other = net.nodes[1].view.as_ref().expect("founded").me;
+    net.step(0, Event::Lane(other, false));
+    net.step(0, Event::Lane(other, true));
+    let is_used = |net: &Net| net.nodes[0].view.as_ref().expect("founded").is_up(other);
+    for _ in 0..200 {
+        net.run(0.001);
+        assert_eq!(net.machine(0).status_part().members_up == 2, is_used(&net));
+    }
+    assert!(is_used(&net));
+}

@@ -452,7 +452,11 @@ impl Membership {
                 correction_ms: (!beat.clock_unchecked).then_some(beat.correction_ms),
             });
         }
-        self.changed |= std::mem::take(&mut known.awaits_ack);
+        if std::mem::take(&mut known.awaits_ack) && known.usable() {
+            // The status counts the member from now on, so the shards must not learn of it later.
+            self.changed = true;
+            self.next_publish = Duration::ZERO;
+        }
         self.changed |= known.unreachable || known.doubted;
         known.clear_doubts();
         // The flag `rolled_back` is believed only in an ack. A member's own probe may have been
