@@ -85,7 +85,7 @@ pub(super) struct Detector {
     witnesses: Vec<MemberNumber>,
     /// How many witnesses have not been sent the latest positions.
     outdated_witnesses: usize,
-    seq: u64,
+    pub(super) seq: u64,
     pending: BTreeMap<u64, PendingProbe>,
     /// Probes on behalf of other members, by sequence number. `inquiry` limits how many there are.
     pub relayed: BTreeMap<u64, RelayedProbe>,
@@ -452,7 +452,10 @@ impl Membership {
                 correction_ms: (!beat.clock_unchecked).then_some(beat.correction_ms),
             });
         }
-        if std::mem::take(&mut known.awaits_ack) && known.usable() {
+        if beat.seq > known.probe_before_close
+            && std::mem::take(&mut known.awaits_ack)
+            && known.usable()
+        {
             // The status counts the member from now on, so the shards must not learn of it later.
             self.changed = true;
             self.next_publish = Duration::ZERO;

@@ -67,6 +67,8 @@ pub(in crate::control) struct RemoteMember {
     /// Whether it has answered no probe since its lanes were closed. A rollback of this node closes them
     /// too, and the member would report that in its ack.
     pub awaits_ack: bool,
+    /// This node's last probe before they were closed. An ack up to that one may be from before the rollback.
+    pub probe_before_close: u64,
     pub round_trip: RoundTrip,
     /// The highest sequence number of its probes. Lower ones are late or duplicates.
     pub their_seq: u64,
@@ -142,6 +144,7 @@ impl RemoteMember {
             lane: None,
             lane_since: now,
             awaits_ack: false,
+            probe_before_close: 0,
             round_trip: RoundTrip::default(),
             their_seq: 0,
             name: member.name.clone(),

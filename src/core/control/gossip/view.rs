@@ -39,7 +39,10 @@ impl Membership {
                 (known.lane, known.lane_since) = (Some(open), now);
             }
             (self.changed, self.next_publish) = (true, Duration::ZERO);
-            known.awaits_ack |= !open;
+            if !open {
+                known.awaits_ack = true;
+                known.probe_before_close = self.detector.seq;
+            }
             if open && known.awaits_ack {
                 self.call(now, member, effects);
             }
