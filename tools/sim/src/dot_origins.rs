@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 
-use ringdove::causality::{Delta, Dot, DotSet, Value};
+use ringdove::causality::{Actor, Delta, Dot, DotSet, Value};
 use ringdove::key::Key;
 use ringdove::ring::Slot;
 use ringdove::shard::{Effect, Event, Shard};
@@ -82,6 +82,8 @@ pub(crate) struct KeySnapshot {
     residual: DotSet,
     /// The last counter that the shard minted in the slot.
     highest: u64,
+    /// The actor ID that it minted that counter under.
+    actor: Option<Actor>,
 }
 
 impl KeySnapshot {
@@ -90,7 +92,23 @@ impl KeySnapshot {
         let entry = shard.store().entry(*slot, name);
         let visible = entry.iter().flat_map(|entry| entry.dots()).collect();
         let residual = entry.map(|entry| entry.residual().clone()).unwrap_or_default();
-        KeySnapshot { key, slot: *slot, visible, residual, highest: shard.minted(*slot) }
+        KeySnapshot {
+            key,
+            slot: *slot,
+            visible,
+            residual,
+            highest: shard.minted(*slot),
+            actor: shard.actor(),
+        }
+    }
+
+    /// The counter of the first dot that the step can have minted. It may have taken a new actor ID.
+    fn next_counter(&self, shard: &Shard) -> u64 {
+        if self.actor.is_none_or(|actor| Some(actor) == shard.actor()) {
+            self.highest + 1
+        } else {
+            1
+        }
     }
 }
 
@@ -290,11 +308,12 @@ impl Observer {
         let Some(process) = &node.process else { return };
         let running = &process.shards[shard].shard;
         let actor = running.actor().unwrap_or(process.actor);
-        let KeySnapshot { key, slot, mut visible, highest, .. } = before;
+        let first = before.next_counter(running);
+        let KeySnapshot { key, slot, mut visible, .. } = before;
         // A retry does not replace values that were written after its first attempt.
         let now = running.store().entry(slot, &history.keys[key].key).unwrap_or_default();
         visible.retain(|dot| now.value(*dot).is_none());
-        let minted = highest + 1..=running.store().clock(slot).highest(actor);
+        let minted = first..=running.store().clock(slot).highest(actor);
         let minted: Vec<Dot> = minted.map(|counter| Dot::new(actor, counter)).collect();
         minted.iter().for_each(|dot| self.minted(history, slot, *dot, op));
         if history.op(op).basis == Basis::Overwrite && !minted.is_empty() {
@@ -320,14 +339,15 @@ impl Observer {
         let actor = running.actor().unwrap_or(process.actor);
         for before in late {
             let now = KeySnapshot::of(history, running, before.key);
-            let KeySnapshot { key, slot, visible, highest, residual } = before;
+            let first = before.next_counter(running);
+            let KeySnapshot { key, slot, visible, residual, .. } = before;
             let mut seen: Vec<OpId> =
                 visible.iter().filter_map(|dot| self.op(slot, *dot)).collect();
             // A second write also covers what another node named and this one never had.
             let known = self.covered(slot, &residual);
             let newly = self.covered(slot, &now.residual).into_iter();
             seen.extend(newly.filter(|op| history.op(*op).key == key && !known.contains(op)));
-            let minted = highest + 1..=running.minted(slot);
+            let minted = first..=running.minted(slot);
             let minted = minted.map(|counter| Dot::new(actor, counter));
             // The frame of a second write that was sent has already shown what it covers.
             let is_noted = |history: &History, dot: Dot| {
