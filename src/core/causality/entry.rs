@@ -263,6 +263,22 @@ impl<V> Entry<V> {
         }
     }
 
+    /// Adds dots to the residual context, and replaces no value.
+    pub fn extend_residual(&mut self, context: &DotSet) {
+        self.residual.union(context);
+    }
+
+    /// A copy of as much of the slot's clock as [`Entry::apply`] needs for this delta.
+    pub fn clock_for<W>(&self, clock: &DotSet, delta: &Delta<W>) -> DotSet {
+        clock.around(|| {
+            let renewals = self.renewals.all().iter().chain(delta.renewals.all());
+            delta
+                .dots()
+                .chain(delta.emptied())
+                .chain(renewals.flat_map(|(dot, it)| [*dot, it.value]))
+        })
+    }
+
     /// The context for a client that is shown all values of this entry. It is causally closed: with
     /// each dot it covers everything that the dot's writer had seen.
     pub fn context(&self, clock: &DotSet) -> DotSet {

@@ -6,21 +6,97 @@
 //!
 //! Invariant: runs are non-empty, ascending, and neither overlap nor touch; no run holds 0.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use crate::fields::{Malformed, Reader, WriteFields};
+
+/// The most runs of a cloud that is kept in an array.
+const FEW_RUNS_MAX: usize = 32;
+
+/// The runs above a base. Their number decides the variant, so equal sets are equal values.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Cloud {
+    /// Nearly always empty, and then it allocates nothing.
+    Few(Box<[(u64, u64)]>),
+    /// The last counter of each run, by its first. A slot is copied in the order of its keys, so
+    /// meanwhile its clock has a run for about every fourth key.
+    Many(Arc<BTreeMap<u64, u64>>),
+}
+
+impl Default for Cloud {
+    #[inline]
+    fn default() -> Self {
+        Cloud::Few(Box::default())
+    }
+}
+
+impl Cloud {
+    #[inline]
+    fn of(runs: Vec<(u64, u64)>) -> Self {
+        match runs.len() <= FEW_RUNS_MAX {
+            true => Cloud::Few(runs.into()),
+            false => Cloud::Many(Arc::new(runs.into_iter().collect())),
+        }
+    }
+
+    #[inline]
+    fn len(&self) -> usize {
+        match self {
+            Cloud::Few(runs) => runs.len(),
+            Cloud::Many(runs) => runs.len(),
+        }
+    }
+
+    #[inline]
+    fn is_empty(&self) -> bool {
+        matches!(self, Cloud::Few(runs) if runs.is_empty())
+    }
+
+    #[inline]
+    fn iter(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
+        let (mut few, mut many) = match self {
+            Cloud::Few(runs) => (runs.iter(), None),
+            Cloud::Many(runs) => ([].iter(), Some(Box::new(runs.iter()))),
+        };
+        std::iter::from_fn(move || {
+            few.next()
+                .copied()
+                .or_else(|| many.as_mut()?.next().map(|(first, last)| (*first, *last)))
+        })
+    }
+
+    /// The last run that begins no later than `counter`.
+    fn run_from(&self, counter: u64) -> Option<(u64, u64)> {
+        match self {
+            Cloud::Few(runs) => {
+                runs[..runs.partition_point(|&(first, _)| first <= counter)].last().copied()
+            }
+            Cloud::Many(runs) => {
+                runs.range(..=counter).next_back().map(|(first, last)| (*first, *last))
+            }
+        }
+    }
+
+    /// Whether one run has all counters from `first` to `last`.
+    #[inline]
+    fn covers(&self, first: u64, last: u64) -> bool {
+        !self.is_empty() && self.run_from(first).is_some_and(|(_, end)| last <= end)
+    }
+}
 
 /// A set of counters (from 1), as ascending runs that neither overlap nor touch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Runs {
     /// The contiguous base: all counters from 1 to this one. 0 when 1 is missing.
     base: u64,
-    /// The runs above the base. Nearly always empty, and then it allocates nothing.
-    cloud: Box<[(u64, u64)]>,
+    cloud: Cloud,
 }
 
 impl Runs {
     /// All counters from 1 to `last`; empty when `last` is 0.
     pub fn up_to(last: u64) -> Self {
-        Runs { base: last, cloud: Box::default() }
+        Runs { base: last, cloud: Cloud::default() }
     }
 
     /// The set of these runs, which ascend and neither overlap nor touch.
@@ -32,7 +108,7 @@ impl Runs {
             }
             _ => 0,
         };
-        Runs { base, cloud: runs.into() }
+        Runs { base, cloud: Cloud::of(runs) }
     }
 
     /// Whether the set is empty.
@@ -43,7 +119,7 @@ impl Runs {
     /// The runs, ascending, as inclusive pairs.
     pub fn iter(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         let base = (self.base > 0).then_some((1, self.base));
-        base.into_iter().chain(self.cloud.iter().copied())
+        base.into_iter().chain(self.cloud.iter())
     }
 
     /// How many runs there are: 1 for a replica without gaps.
@@ -63,7 +139,10 @@ impl Runs {
 
     /// The highest counter, or 0.
     pub fn highest(&self) -> u64 {
-        self.cloud.last().map_or(self.base, |&(_, last)| last)
+        if self.cloud.is_empty() {
+            return self.base;
+        }
+        self.cloud.run_from(u64::MAX).map_or(self.base, |(_, last)| last)
     }
 
     /// Whether the set contains `counter`.
@@ -71,8 +150,7 @@ impl Runs {
         if counter <= self.base {
             return counter > 0;
         }
-        let after = self.cloud.partition_point(|&(first, _)| first <= counter);
-        after > 0 && counter <= self.cloud[after - 1].1
+        self.cloud.covers(counter, counter)
     }
 
     /// Adds one counter.
@@ -91,6 +169,35 @@ impl Runs {
             self.base = self.base.max(last);
             return;
         }
+        self.insert_beside_gaps(first, last);
+    }
+
+    fn insert_beside_gaps(&mut self, mut first: u64, mut last: u64) {
+        if last <= self.base {
+            return;
+        }
+        if let Cloud::Many(runs) = &mut self.cloud {
+            let runs = Arc::make_mut(runs);
+            while let Some((&start, &end)) = runs.range(..=last.saturating_add(1)).next_back()
+                && end >= first - 1
+            {
+                last = last.max(end);
+                if start <= first {
+                    first = start;
+                    break;
+                }
+                runs.remove(&start);
+            }
+            if first - 1 <= self.base {
+                self.base = last;
+            } else {
+                runs.insert(first, last);
+            }
+            if runs.len() <= FEW_RUNS_MAX {
+                self.cloud = Cloud::of(self.cloud.iter().collect());
+            }
+            return;
+        }
         let mut runs: Vec<(u64, u64)> = self.iter().collect();
         // Runs that overlap or touch the new one are merged with it.
         let from = runs.partition_point(|&(_, end)| end < first && end + 1 < first);
@@ -106,9 +213,33 @@ impl Runs {
 
     /// Adds everything that is in `other`.
     pub fn union(&mut self, other: &Runs) {
-        for (first, last) in other.iter() {
-            self.insert_run(first, last);
+        if other.cloud.len() > self.cloud.len() {
+            let fewer = std::mem::replace(self, other.clone());
+            return self.union(&fewer);
         }
+        if other.base > self.base && self.cloud.len() > FEW_RUNS_MAX && other.base >= self.highest()
+        {
+            *self = Runs::up_to(other.base);
+        } else if other.base > 0 {
+            self.insert_run(1, other.base);
+        }
+        if other.has_gap() {
+            other.cloud.iter().for_each(|(first, last)| self.insert_run(first, last));
+        }
+    }
+
+    /// A small subset with the base, and with all runs that contain or touch one of these counters.
+    pub(super) fn around(&self, counters: impl Iterator<Item = u64>) -> Runs {
+        if self.cloud.len() <= FEW_RUNS_MAX {
+            return self.clone();
+        }
+        let mut near = Runs::up_to(self.base);
+        // The highest run keeps the subset from being empty.
+        let places = counters.flat_map(|it| [it, it.saturating_add(1)]).chain([u64::MAX]);
+        places
+            .filter_map(|it| self.cloud.run_from(it))
+            .for_each(|(first, last)| near.insert_run(first, last));
+        near
     }
 
     /// The counters above `base`.
@@ -138,11 +269,9 @@ impl Runs {
 
     /// Whether this set is a subset of `other`.
     pub fn is_within(&self, other: &Runs) -> bool {
+        let is_covered = |(first, last)| last <= other.base || other.cloud.covers(first, last);
         self.base <= other.base
-            && self.cloud.iter().all(|&(first, last)| {
-                let after = other.cloud.partition_point(|&(start, _)| start <= first);
-                last <= other.base || after > 0 && last <= other.cloud[after - 1].1
-            })
+            && (self.highest() <= other.base || self.cloud.iter().all(is_covered))
     }
 
     /// Appends the encoding: a count, then per run the gap before it and its length less one, all
@@ -179,7 +308,9 @@ impl Runs {
                 cloud.push((first, end));
             }
         }
-        runs.cloud = cloud.into();
+        if !cloud.is_empty() {
+            runs.cloud = Cloud::of(cloud);
+        }
         Ok(runs)
     }
 }
@@ -254,5 +385,31 @@ mod tests {
         assert_eq!((runs.base(), runs.run_count()), (u64::MAX, 1));
         runs.insert(u64::MAX);
         assert!(runs.above(u64::MAX).is_empty());
+    }
+
+    #[test]
+    fn a_set_with_many_gaps_behaves_like_a_set_of_numbers() {
+        const COUNT: u64 = 601;
+        let mut runs = Runs::default();
+        let mut numbers = std::collections::BTreeSet::new();
+        for step in 0..COUNT {
+            let first = step * 247 % COUNT + 1;
+            let last = COUNT.min(first + step % 7 / 6 * 4);
+            let before = runs.clone();
+            let mut near = runs.around(first..=last);
+            assert_eq!(near.contains(first), numbers.contains(&first));
+            near.insert_run(first, last);
+            runs.insert_run(first, last);
+            numbers.extend(first..=last);
+            assert_eq!(near.base(), runs.base());
+            assert!(runs.iter().flat_map(|(first, last)| first..=last).eq(numbers.iter().copied()));
+            assert_eq!(runs.is_within(&before), runs == before);
+            near.union(&before);
+            assert_eq!(near, runs);
+            let mut bytes = Vec::new();
+            runs.encode(&mut bytes);
+            assert_eq!(Runs::decode(&mut Reader::new(&bytes)), Ok(runs.clone()));
+        }
+        assert_eq!(runs, Runs::up_to(COUNT));
     }
 }

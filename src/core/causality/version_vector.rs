@@ -212,6 +212,18 @@ impl DotSet {
         }
     }
 
+    /// A subset that stays small however many gaps this set has. It agrees with the set about these
+    /// dots, and about the contiguous bases, also after some of the dots have been added to both.
+    pub fn around<I: Iterator<Item = Dot>>(&self, dots: impl Fn() -> I) -> DotSet {
+        let near = self.by_actor().map(|(actor, runs)| match runs.has_gap() {
+            true => {
+                (actor, runs.around(dots().filter(|dot| dot.actor == actor).map(|dot| dot.counter)))
+            }
+            false => (actor, runs.clone()),
+        });
+        DotSet { by_actor: near.collect(), closed: self.closed, retired: self.retired.clone() }
+    }
+
     /// This residual context without the dots up to `clock`'s contiguous base. A dot in the clock's
     /// *cloud* must stay: dots below it are still missing, and they may name the very values that
     /// this context covers.
