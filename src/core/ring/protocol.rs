@@ -49,6 +49,9 @@ pub enum Feature {
     /// Redis databases can be mapped, keys have notifications, and the members share their scripts.
     /// Commands may append to a string, and list a small hash in the order of its writes.
     RedisSettings,
+    /// Large values are copied in pieces, the keys of a page share their residual context, members
+    /// report the progress of their copies, and the ring can limit the rate.
+    Copying,
 }
 
 impl Feature {
@@ -69,6 +72,7 @@ impl Feature {
         Feature::Handover,
         Feature::Confirmations,
         Feature::RedisSettings,
+        Feature::Copying,
     ];
 
     /// The protocol of the newest feature.
@@ -92,6 +96,7 @@ impl Feature {
             | Feature::Handover
             | Feature::Confirmations
             | Feature::RedisSettings => 9,
+            Feature::Copying => 10,
         }
     }
 
@@ -123,6 +128,7 @@ impl Feature {
             Feature::RedisSettings => {
                 "`bucket map`, keyspace notifications and APPEND are refused, and each node has its own scripts."
             }
+            Feature::Copying => "Copies are slower and show no bytes, and `copy-rate` is refused.",
         }
     }
 }

@@ -105,6 +105,8 @@ pub struct ShardConfig {
     pub ask_timeout: Duration,
     /// The target size of a page of anti-entropy, in bytes. A single entry may exceed it.
     pub page_bytes: u64,
+    /// The keys of a page share one residual context if there are at least this many.
+    pub range_context_keys_min: usize,
     /// The lowest rate at which data is copied from peers, in bytes per second. It holds even if
     /// that slows clients down.
     pub copy_rate_min: u64,
@@ -177,6 +179,7 @@ impl Default for ShardConfig {
             asks_max: 8,
             ask_timeout: Duration::from_secs(5),
             page_bytes: 1 << 20,
+            range_context_keys_min: 4,
             copy_rate_min: 1 << 20,
             copy_rate_max: 128 << 20,
             strips_per_round: 4_096,

@@ -67,6 +67,7 @@ pub use files::read_only::ReadOnlyDisk;
 pub use files::real::{RealDisk, RealMake, RealSync};
 pub use index::deadlines::{Due, Expiry};
 pub use index::options::{IndexOptions, IndexStats};
+pub use index::range_contexts::RangeContext;
 pub use index::summary::Collection;
 pub use log::checkpoint::Counters;
 pub use repair::dump::{dump, is_foreign};

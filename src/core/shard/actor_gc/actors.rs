@@ -206,6 +206,7 @@ impl Core {
         let entries = residues.iter().filter_map(|key| self.store.entry(slot, key));
         let actors_of = |set: &DotSet| set.by_actor().map(|(actor, _)| actor).collect::<Vec<_>>();
         let mut actors: BTreeSet<Actor> = actors_of(self.store.clock(slot)).into_iter().collect();
+        actors.extend(self.store.range_contexts(slot).flat_map(|range| actors_of(&range.context)));
         for entry in entries {
             actors.extend(actors_of(entry.residual()));
             actors.extend(entry.awaited().map(|dot| dot.actor));

@@ -125,6 +125,8 @@ impl ActorVotes {
             }
             looked += 1;
             self.seen.extend(others(core.store.clock(slot)));
+            self.seen
+                .extend(core.store.range_contexts(slot).flat_map(|range| others(&range.context)));
             // The residual context of a deleted key may name dots that no clock will ever have.
             for key in core.entry_counts.residues_of(slot) {
                 looked += 1;

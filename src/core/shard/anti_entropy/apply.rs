@@ -2,40 +2,43 @@
 //!
 //! Not here: what a page contains, and which page is expected (`page`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::sizes::{DOT_BYTES, ENTRY_OVERHEAD, position, set_bytes};
-use crate::causality::{Delta, Dot, DotSet, Entry, Value};
+use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::storage::{Body, Position};
+use crate::storage::{Body, Position, RangeContext, ValuePointer};
+use crate::types::Subkey;
 use crate::wire::AntiEntropyPage;
 
 /// Whether a page can be applied to this copy. A malformed page comes from a faulty peer, or from
 /// one that lost data during the exchange.
 pub(super) fn is_valid_page(core: &Core, slot: Slot, page: &AntiEntropyPage) -> bool {
-    let (after, upto) = (page.after.as_ref().map(position), page.upto.as_ref().map(position));
-    let positions: Vec<Position> = page.entries.iter().map(|(key, _)| position(key)).collect();
+    let place = |key| (Token::of(key), key);
+    let after = page.after.as_ref().map(place);
+    let upto = page.upto.as_ref().map(place);
+    let positions = Vec::from_iter(page.entries.iter().map(|(key, _)| place(key)));
     let in_order = positions.is_sorted_by(|a, b| a < b)
-        && positions.first().is_none_or(|first| after.as_ref().is_none_or(|at| first > at))
-        && positions.last().is_none_or(|last| upto.as_ref().is_none_or(|at| last <= at))
-        && upto.as_ref().is_none_or(|upto| after.as_ref().is_none_or(|after| upto > after))
-        && positions.iter().all(|(token, _)| token.slot() == slot);
+        && positions.first().is_none_or(|first| after.is_none_or(|at| *first > at))
+        && positions.last().is_none_or(|last| upto.is_none_or(|at| *last <= at))
+        && upto.is_none_or(|upto| after.is_none_or(|after| upto > after))
+        && positions.iter().chain(&upto).all(|(token, _)| token.slot() == slot);
     let clock = core.store.clock(slot);
     // The sender omits the bytes of values that this copy knew when it asked. If the copy does not
     // know one, adopting the clock would mark that value as deleted.
     let left_out_known = page.entries.iter().all(|(key, entry)| {
-        let own = core.local_entry(slot, key);
         entry.values().iter().all(|(dot, value)| {
-            value.is_some() || clock.contains(*dot) || own.residual().contains(*dot)
+            value.is_some()
+                || clock.contains(*dot)
+                || core.local_entry(slot, key).residual().contains(*dot)
         })
     });
-    let listed: BTreeSet<&Key> = page.entries.iter().map(|(key, _)| key).collect();
     let taken = core.view.as_ref().is_some_and(|view| view.takes(slot));
     taken
-        && page.deletes.iter().all(|(_, key)| listed.contains(key))
+        && page.deletes.iter().all(|(_, key)| positions.binary_search(&place(key)).is_ok())
         && in_order
         // A clock only grows. If the sender's has shrunk, it lost data since the first page.
         && page.began.is_within(&page.clock)
@@ -93,30 +96,53 @@ pub(super) fn drop_late_values(core: &mut Core, slot: Slot, page: &AntiEntropyPa
     }
 }
 
-/// Joins a page into this shard's copy of the slot.
-pub(super) fn apply_page(core: &mut Core, slot: Slot, page: &AntiEntropyPage) {
+/// The range context that a page's keys can share, if that is worth it.
+fn range_context_of(core: &Core, slot: Slot, page: &AntiEntropyPage) -> Option<RangeContext> {
+    let after = page.after.as_ref().map(position);
+    let last = position(page.upto.as_ref().or(page.entries.last().map(|(key, _)| key))?);
+    // An exchange that broke off may have left ranges behind.
+    let is_free = core
+        .store
+        .range_contexts(slot)
+        .next_back()
+        .is_none_or(|it| Some(&it.last) <= after.as_ref());
+    // Only the marks of serial operations need the turns, and those keep a context of their own.
+    let context = page.clock.about(|actor| actor != Actor::TURNS);
+    (is_free && page.entries.len() >= core.config.range_context_keys_min && core.has_copying())
+        .then_some(RangeContext { after, last, context })
+}
+
+/// Joins a page into this shard's copy of the slot. Returns whether its keys got a range context.
+pub(super) fn apply_page(core: &mut Core, slot: Slot, page: &AntiEntropyPage) -> bool {
     let last = page.upto.is_none();
     let whole_slot = last && page.after.is_none() && page.began == page.clock;
     if !holds(Rule::AdoptLast) {
         core.merge_clock(slot, &page.began);
     }
-    if whole_slot {
-        // The entries get no residual context in this case, so they are only safe together with the
-        // clock. One batch makes that atomic.
-        core.store.keep_together(batch_bytes(core, slot, page));
+    let mut range = if whole_slot { None } else { range_context_of(core, slot, page) };
+    if whole_slot || range.is_some() {
+        // The entries get no residual context in these cases, so they are only safe together with the
+        // clock or the range context. One batch makes that atomic.
+        let is_atomic = core.store.keep_together(batch_bytes(core, slot, page));
+        range = range.filter(|_| is_atomic);
     }
+    let has_range = range.is_some();
+    let is_full = page.mark.is_some() && holds(Rule::NotListedIsGone);
+    let gone = if is_full { not_listed(core, slot, page) } else { Vec::new() };
     let mut deleted: BTreeMap<&Key, Vec<Dot>> = BTreeMap::new();
     for (dot, key) in &page.deletes {
         deleted.entry(key).or_default().push(*dot);
     }
     for (key, entry) in &page.entries {
         let deletes = deleted.remove(key).unwrap_or_default();
-        apply_entry(core, slot, key, entry, &deletes, &page.clock, whole_slot);
+        // Walks skip a key without an entry, so one without values needs a context of its own.
+        let is_in_range = has_range && !entry.values().is_empty() && !Subkey::is_marks(key);
+        apply_entry(core, slot, key, entry, &deletes, &page.clock, whole_slot || is_in_range);
     }
     if let Some(mark) = &page.mark {
         // In a full list, an omitted key is an empty entry. Joining that drops the values which the
         // sender's clock covers, and keeps newer ones.
-        let gone = if holds(Rule::NotListedIsGone) { not_listed(core, slot, page) } else { vec![] };
+
         for key in gone {
             apply_entry(core, slot, &key, &Entry::default(), &[], &page.clock, whole_slot);
         }
@@ -126,6 +152,10 @@ pub(super) fn apply_page(core: &mut Core, slot: Slot, page: &AntiEntropyPage) {
             core.store.stage_mark(slot, mark);
             core.staged();
         }
+    }
+    if let Some(range) = range.filter(|_| holds(Rule::KeepResidual)) {
+        core.store.stage_range_context(range);
+        core.staged_in(slot);
     }
     if last {
         // The clock comes last, so that a broken exchange claims nothing that it did not bring. The
@@ -142,19 +172,24 @@ pub(super) fn apply_page(core: &mut Core, slot: Slot, page: &AntiEntropyPage) {
     while left > 0 && core.entry_counts.has_strip_backlog() {
         left -= core.strip_waiting(left);
     }
+    has_range
 }
 
 /// The local keys in a page's range that the page does not list.
 fn not_listed(core: &Core, slot: Slot, page: &AntiEntropyPage) -> Vec<Key> {
     let (after, upto) = (page.after.as_ref().map(position), page.upto.as_ref().map(position));
-    let listed: BTreeSet<&Key> = page.entries.iter().map(|(key, _)| key).collect();
     let own = core.store.walk(slot, after.as_ref()).map(|(at, _)| at);
     let own = own.take_while(|at| upto.as_ref().is_none_or(|upto| at <= upto));
-    own.map(|(_, key)| key).filter(|key| !listed.contains(key)).collect()
+    let mut listed = page.entries.iter().map(|(key, _)| position(key)).peekable();
+    let mut is_listed = |at: &Position| {
+        while listed.next_if(|it| it < at).is_some() {}
+        listed.peek() == Some(at)
+    };
+    own.filter(|at| !is_listed(at)).map(|(_, key)| key).collect()
 }
 
 /// Joins one entry of a page, and the deletes of its key. `adopted` says that the page's clock is
-/// adopted in the same batch.
+/// adopted in the same batch, by the slot or by a range of its keys.
 fn apply_entry(
     core: &mut Core,
     slot: Slot,
@@ -164,11 +199,26 @@ fn apply_entry(
     page_clock: &DotSet,
     adopted: bool,
 ) {
+    let token = Token::of(key);
+    core.store.load(token, key.as_bytes());
+    let before = core.store.entry_to_change(token, key);
+    // Nearly every key of a new replica is a single value, which has nothing to be joined with.
+    if let [(dot, Some(value))] = theirs.values()
+        && adopted
+        && before.is_empty()
+        && deletes.is_empty()
+        && theirs.residual().is_empty()
+        && theirs.renewals().is_empty()
+        && !core.store.clock(slot).contains(*dot)
+    {
+        core.patched.insert(slot);
+        let entry = Entry::from_parts(vec![(*dot, Body::New(value.clone()))], DotSet::EMPTY);
+        return core.put_entry(slot, key, 0, &[*dot], &[], entry);
+    }
     // Every value that the sender knows of and does not list was replaced or deleted.
     let mut context = page_clock.clone();
     context.union(theirs.residual());
-    core.store.load(Token::of(key), key.as_bytes());
-    let before = core.local_entry(slot, key);
+
     let values = theirs.values().iter().filter_map(|(dot, value)| match value {
         Some(value) => Some((*dot, Body::New(value.clone()))),
         // The bytes were omitted because this copy had them, unless it has replaced the value
@@ -179,7 +229,10 @@ fn apply_entry(
         Delta { values: values.collect(), context, ..Delta::renew(theirs.renewals().clone()) };
     let count = before.values().len();
     // This works on a copy of the clock. The store adds the dots when the entry is staged.
-    let mut clock = core.store.clock(slot).clone();
+    let mut clock = before.clock_for(core.store.clock(slot), &delta);
+    if !deletes.is_empty() {
+        clock.union(&core.store.clock(slot).around(|| deletes.iter().copied()));
+    }
     let mut entry = before.clone().map(|_, pointer| Body::Kept(pointer));
     let received = delta.renewals.only(|dot| !clock.contains(dot));
     let applied = entry.apply(&mut clock, delta);
@@ -222,30 +275,33 @@ fn batch_bytes(core: &Core, slot: Slot, page: &AntiEntropyPage) -> u64 {
             ENTRY_OVERHEAD + meta + value.bytes.len() as u64
         })
     };
-    let mut own: BTreeMap<Key, u64> = BTreeMap::new();
-    // Local entries count too. The page rewrites those that it names, and strips those with a residual
-    // context. Only a full list can touch others, and `shorten_page` bounds that.
-    let residues = core.entry_counts.few_residues_of(slot, core.config.members_per_step);
-    let walked = match (&page.mark, &residues) {
-        (Some(_), _) => Some(core.store.walk(slot, None)),
-        (None, None) => Some(core.store.walk_plain(slot, None)),
-        (None, Some(_)) => None,
+    let record = |key: &Key| ENTRY_OVERHEAD + key.as_bytes().len() as u64;
+    let kept = |entry: &Entry<ValuePointer>| {
+        dots(entry.residual())
+            + DOT_BYTES * 2 * entry.values().len() as u64
+            + 2 * entry.renewals().bytes()
     };
-    let named = page.entries.iter().map(|(key, _)| key).chain(residues.iter().flatten());
-    let named = named.map(|key| (key.clone(), core.local_entry(slot, key)));
-    for (key, entry) in
-        walked.into_iter().flatten().map(|((_, key), entry)| (key, entry)).chain(named)
-    {
-        let size = dots(entry.residual()) + DOT_BYTES * 2 * entry.values().len() as u64;
-        own.insert(key, size + 2 * entry.renewals().bytes());
-    }
+    let upto = page.upto.as_ref().map(position);
+    let own = core.store.walk(slot, page.after.as_ref().map(position).as_ref());
+    let mut own = own.take_while(|(at, _)| upto.as_ref().is_none_or(|upto| at <= upto)).peekable();
+    // Local entries count too. Only a full list can touch those that it does not name, and
+    // `shorten_page` bounds that.
+    let mut entries: u64 = match page.mark.is_some() || own.peek().is_none() {
+        true => own.map(|((_, key), entry)| record(&key) + kept(&entry) + dots(&page.clock)).sum(),
+        false => page.entries.iter().map(|(key, _)| kept(&core.local_entry(slot, key))).sum(),
+    };
     for (key, entry) in &page.entries {
         let brought: u64 = entry.values().iter().map(|(_, v)| DOT_BYTES * 2 + value(v)).sum();
-        *own.entry(key.clone()).or_default() +=
-            brought + dots(entry.residual()) + 2 * entry.renewals().bytes();
+        let needs_clock = entry.values().is_empty() || Subkey::is_marks(key);
+        entries += record(key)
+            + brought
+            + dots(entry.residual())
+            + 2 * entry.renewals().bytes()
+            + u64::from(needs_clock) * dots(&page.clock);
     }
-    let entries = own.iter().map(|(key, size)| ENTRY_OVERHEAD + key.as_bytes().len() as u64 + size);
+    let last = page.upto.as_ref().or(page.entries.last().map(|(key, _)| key));
+    let ends: u64 = page.after.iter().chain(last).map(|key| key.as_bytes().len() as u64).sum();
     let deletes = page.deletes.len() as u64 * 2 * DOT_BYTES;
     let mark = page.mark.as_ref().map_or(0, |mark| ENTRY_OVERHEAD + dots(mark));
-    entries.sum::<u64>() + ENTRY_OVERHEAD + dots(&page.began) + deletes + mark
+    entries + ENTRY_OVERHEAD + ends + dots(&page.clock) + deletes + mark
 }

@@ -365,6 +365,7 @@ impl AntiEntropy {
     /// Strips the residual contexts of some keys, in turn. The writes of other keys also advance a
     /// slot's clock, so a context can become redundant without any write to its own key.
     pub(super) fn strip_residuals(&mut self, core: &mut Core) {
+        core.store.drop_covered_ranges();
         let mut left = core.config.strips_per_round;
         while left > 0 {
             let (from, wanted) =

@@ -151,12 +151,13 @@ impl AntiEntropy {
             self.note_page_size(bytes);
         }
         core.metrics.bytes_copied += bytes;
+        let mut has_range = false;
         if is_valid {
             if let Some(had) = asked.as_ref().and_then(|exchange| exchange.had.as_ref()) {
                 drop_late_values(core, head.slot, &page, had);
             }
             shorten_page(core, head.slot, &mut page);
-            apply_page(core, head.slot, &page);
+            has_range = apply_page(core, head.slot, &page);
             core.metrics.pages += 1;
             if !page.entries.is_empty() {
                 self.healing.on_data();
@@ -170,7 +171,8 @@ impl AntiEntropy {
             Some(upto) if is_valid => {
                 exchange.after = Some(upto);
                 exchange.began = Some(page.began);
-                if page.mark.is_some() || exchange.had.is_some() {
+                // A range context stops late values by itself.
+                if page.mark.is_some() && !has_range || exchange.had.is_some() {
                     exchange.had = Some(core.store.clock(head.slot).clone());
                 }
                 self.request_next_page(core, head.request, exchange);
@@ -283,9 +285,12 @@ fn entries_and_deletes<'a>(
 ) -> impl Iterator<Item = (Key, Entry<ValuePointer>, Vec<Dot>)> + use<'a> {
     let after = after.map(position);
     let mut deleted: BTreeMap<Position, Vec<Dot>> = BTreeMap::new();
-    let recent = if full { None } else { recently_changed(core, slot, theirs) };
+    // All keys of a range context have a residual context, and no list names them.
+    let must_walk = full || core.store.range_contexts(slot).next().is_some();
+    let recent = if must_walk { None } else { recently_changed(core, slot, theirs) };
     let is_listed = recent.is_some();
-    let changed = if full { None } else { recent.or_else(|| changed_subkeys(core, slot, theirs)) };
+    let changed =
+        if must_walk { None } else { recent.or_else(|| changed_subkeys(core, slot, theirs)) };
     let is_indexed = changed.is_some();
     let named = deletes.into_iter().map(|(dot, key)| (Some(dot), key));
     for (dot, key) in named.chain(changed.into_iter().flatten().map(|key| (None, key))) {
@@ -314,10 +319,15 @@ fn entries_and_deletes<'a>(
     })
 }
 
-/// All keys of a slot that a requester with this clock may need, if it lacks only the latest writes to
-/// a serial bucket.
+/// All keys of a slot that a requester with this clock may need, if it lacks nothing, or only the
+/// latest writes to a serial bucket.
 fn recently_changed(core: &Core, slot: Slot, theirs: &DotSet) -> Option<Vec<Key>> {
-    let mut keys = core.recent_writes.unknown_to(slot, core.store.clock(slot), theirs)?;
+    let clock = core.store.clock(slot);
+    let mut keys = if clock.is_within(theirs) {
+        Vec::new()
+    } else {
+        core.recent_writes.unknown_to(slot, clock, theirs)?
+    };
     keys.extend(core.entry_counts.few_residues_of(slot, core.config.members_per_step)?);
     Some(keys)
 }

@@ -46,7 +46,7 @@ use super::in_flight::waiting::RequestIds;
 use super::metrics::Metrics;
 use crate::causality::{Dot, Renewal};
 use crate::key::Key;
-use crate::ring::{MemberNumber, Slot, View};
+use crate::ring::{Feature, MemberNumber, Slot, View};
 use crate::storage::{Counters, Store, ValuePointer};
 use crate::types::Subkey;
 use crate::wire::ScriptEngine;
@@ -235,6 +235,11 @@ impl Core {
 
     pub(super) fn is_up(&self, member: MemberNumber) -> bool {
         self.view.as_ref().is_some_and(|view| view.is_up(member))
+    }
+
+    /// Whether the cluster has switched [`Feature::Copying`] on.
+    pub(super) fn has_copying(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| view.ring.has(Feature::Copying))
     }
 
     /// Whether this node has just woken, or its connections have only begun to come back.

@@ -115,9 +115,9 @@ impl Core {
         let written = delta.dots().next();
         let token = Token::of(key);
         self.store.load(token, key.as_bytes());
-        let before = self.store.entry_at(token, key).unwrap_or_default();
+        let before = self.store.entry_to_change(token, key);
         let count = before.values().len();
-        let mut clock = self.store.clock(slot).clone();
+        let mut clock = before.clock_for(self.store.clock(slot), &delta);
         let mut entry = before.map(|_, pointer| Body::Kept(pointer));
         let mut emptied: Vec<Dot> = delta.emptied().collect();
         let received = delta.renewals.only(|dot| !clock.contains(dot));

@@ -153,7 +153,9 @@ impl Core {
     fn force_full_comparison(&mut self, slot: Slot) {
         let clock = self.store.clock(slot);
         let unknown = |key: &Key| !self.local_entry(slot, key).residual().is_within(clock);
-        if self.entry_counts.residues_of(slot).iter().any(unknown) && holds(Rule::TellAgain) {
+        let has_seen_more = self.entry_counts.residues_of(slot).iter().any(unknown)
+            || self.store.range_contexts(slot).any(|range| !range.context.is_within(clock));
+        if has_seen_more && holds(Rule::TellAgain) {
             // A new dot below the low-water mark looks like a delete that was trimmed from the log.
             // Every replica that lacks it gets the slot's full key list.
             let dot = DotSet::of(self.mint(slot));

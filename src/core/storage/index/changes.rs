@@ -164,6 +164,7 @@ impl Index {
     pub(in crate::storage) fn reset_slot(&mut self, slot: Slot) {
         self.save_before_change(slot);
         self.note_names_of(slot, false);
+        self.range_contexts.remove(&slot);
         let mut space = std::mem::take(&mut self.space);
         let mut deadlines = std::mem::take(&mut self.deadlines);
         for (token, key, held) in self.held(slot, None, true) {
@@ -199,6 +200,7 @@ impl Index {
         self.space.add_garbage(self.recording, set_bytes(clock));
         self.fingerprints.changed(slot);
         self.slot_mut(slot).clock.union(clock);
+        self.drop_covered_ranges(slot);
     }
 
     /// Raises the slot's low-water mark, and drops the deletes that it covers from the delete log.
@@ -257,6 +259,6 @@ fn hint_bytes(head: &HintHead) -> u64 {
 }
 
 /// The approximate size of a record with this dot set.
-fn set_bytes(set: &DotSet) -> u64 {
+pub(super) fn set_bytes(set: &DotSet) -> u64 {
     8 + set.by_actor().map(|(_, runs)| 8 + 2 * runs.run_count() as u64).sum::<u64>()
 }

@@ -100,6 +100,8 @@ pub(in crate::storage) struct Cut {
     pub(in crate::storage) number: u64,
     /// The part of the manifest that belongs to no slot; `None` if the cut gets no manifest.
     pub(super) state: Option<Vec<u8>>,
+    /// The records of all range contexts, with which the manifest ends.
+    pub(super) range_contexts: Vec<u8>,
     /// The slots that have yet to be copied.
     pub(super) waiting: BTreeSet<Slot>,
     pub(super) slots: BTreeMap<Slot, SlotCopy>,

@@ -138,6 +138,7 @@ impl Cut {
         put_list(&mut document, self.slots.values(), |out, slot| {
             out.extend_from_slice(&slot.state)
         });
+        document.extend_from_slice(&self.range_contexts);
         let sealed = MetaFiles::seal(&document);
         files.create(MANIFEST_FILE, &mut |out| out.write_all(&sealed))
     }
@@ -204,6 +205,14 @@ impl Index {
         bytes
     }
 
+    pub(super) fn encode_range_contexts(&self) -> Vec<u8> {
+        let mut records = Vec::new();
+        for range in self.range_contexts.values().flat_map(BTreeMap::values) {
+            RecordWriter::new(&mut records, &mut Vec::new()).range_context(range);
+        }
+        records
+    }
+
     /// Loads the manifest and opens its runs. Nothing is cached then. Blocks.
     pub(in crate::storage) fn resume(mut stored: Stored) -> io::Result<(Self, LogPlace)> {
         let file = stored.files.open(MANIFEST_FILE)?;
@@ -255,7 +264,13 @@ impl Index {
         }
         stored.floors = read_by_slot(reader)?;
         read_list::<_, ()>(reader, |it| self.decode_slot(it))?;
-        whole.finish()?;
+        for record in Records::of_manifest(whole.rest()) {
+            let Ok(Record::RangeContext(mut range)) = record else {
+                return Err(Malformed("an invalid range context"));
+            };
+            range.context.resolve(&self.retired).map_err(|_| UNRESOLVED)?;
+            self.range_contexts.entry(range.slot()).or_default().insert(range.last.clone(), range);
+        }
         Ok((place, runs))
     }
 

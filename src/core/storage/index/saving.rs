@@ -79,6 +79,7 @@ impl Index {
         self.cut = Some(Box::new(Cut {
             number: self.unsaved.next,
             state: has_manifest.then(|| self.encode_shard()),
+            range_contexts: self.encode_range_contexts(),
             waiting: self.touched.clone(),
             slots: BTreeMap::new(),
             names: self.names.for_cut(self.unsaved.next),

@@ -18,6 +18,7 @@ use super::name_changes::NameChanges;
 use super::options::IndexOptions;
 use super::ordered::OrderedTable;
 use super::packed::PackedKey;
+use super::range_contexts::RangeContexts;
 use super::space::{self, SpaceUsage};
 use super::stored::Stored;
 use crate::causality::{Actor, Dot, DotSet, RetiredActors};
@@ -168,6 +169,7 @@ pub(in crate::storage) struct Index {
     /// The undelivered hints, each with the segment of its record.
     pub(super) hints: BTreeMap<HintId, (u32, HintHead)>,
     pub(super) next_hint: HintId,
+    pub(super) range_contexts: RangeContexts,
     /// The counts of all slots.
     pub(in crate::storage) counts: Counts,
     /// The memory of the cached entries.
@@ -213,6 +215,7 @@ impl Index {
             fingerprints: Fingerprints::new(),
             hints: BTreeMap::new(),
             next_hint: HintId(1),
+            range_contexts: RangeContexts::new(),
             counts: Counts::default(),
             memory: 0,
             recording: 1,

@@ -132,15 +132,16 @@ impl Staging {
         }
     }
 
-    /// Starts a batch in a later segment unless `bytes` more fit into the open batch.
-    pub(in crate::storage) fn keep_together(&mut self, segments: &Segments, bytes: u64) {
+    /// Starts a batch in a later segment unless `bytes` more fit into the open batch. Returns whether
+    /// they fit now.
+    pub(in crate::storage) fn keep_together(&mut self, segments: &Segments, bytes: u64) -> bool {
         let room = |segment: u32| segments.planned_len(segment).unwrap_or(self.segment_bytes);
         let fits =
             |end: usize, segment: u32| (end + ALIGNMENT) as u64 + bytes <= u64::from(room(segment));
         // Segment `u32::MAX` stands for a new one of full length. If even that is too short, moving
         // on gains nothing.
         if fits(self.open.end(), self.open.segment) || !fits(HEADER_BYTES, u32::MAX) {
-            return;
+            return fits(self.open.end(), self.open.segment);
         }
         // Segments that already exist may be too short. The first new one will be long enough.
         let next = self.open.segment + 1;
@@ -148,6 +149,7 @@ impl Staging {
         while self.open.segment < long {
             self.move_last_record(self.open.bytes.len());
         }
+        true
     }
 
     /// Moves the record that begins at `start` from the open batch into a new one at the start of

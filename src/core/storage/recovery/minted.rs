@@ -47,6 +47,7 @@ impl MintedCounters {
             }
             Record::Hint { slot, delta, .. } => self.dots(*slot, delta.dots()),
             Record::HintDone { .. }
+            | Record::RangeContext(_)
             | Record::Recovering { .. }
             | Record::Retired { .. }
             | Record::Refused { .. }

@@ -181,6 +181,7 @@ impl Replay {
             }
             Record::HintDone { id } => index.remove_hint(id),
             Record::Mark { slot, mark } => index.raise_mark(slot, &mark),
+            Record::RangeContext(range) => index.add_range_context(range),
             Record::Recovering { recovering } => index.set_recovering(recovering),
             // The checkpoint lists these actors already, because it describes a later moment.
             Record::Retired { before, actors } if index.retired().continues(before, &actors) => {

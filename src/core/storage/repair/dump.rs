@@ -170,6 +170,13 @@ fn print_record(out: &mut impl Write, record: Record, bytes: &[u8]) -> io::Resul
         }
         Record::HintDone { id } => writeln!(out, "  hint done {}", id.0),
         Record::Mark { slot, mark } => writeln!(out, "  mark slot {slot} {mark}"),
+        Record::RangeContext(range) => writeln!(
+            out,
+            "  range context slot {} up to {} {}",
+            range.slot(),
+            range.last.1,
+            range.context
+        ),
         Record::Recovering { recovering } => writeln!(out, "  recovering {recovering}"),
         Record::Retired { before, actors } => {
             let actors: Vec<String> = actors.iter().map(Actor::to_string).collect();

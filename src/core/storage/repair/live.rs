@@ -51,6 +51,7 @@ impl KeyRecord {
             Record::Clock { .. }
             | Record::HintDone { .. }
             | Record::Mark { .. }
+            | Record::RangeContext(_)
             | Record::Recovering { .. }
             | Record::Retired { .. }
             | Record::Refused { .. }

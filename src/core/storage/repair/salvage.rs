@@ -26,7 +26,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::ops::Range;
+use std::ops::{Bound, Range};
 use std::rc::Rc;
 
 use crate::causality::{Actor, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
@@ -41,8 +41,8 @@ use crate::storage::log::record::{self, BadRecord, Record, Records};
 use crate::storage::log::removed::{RemovedRun, RemovedSegments};
 use crate::storage::log::segment::LEN_MIN;
 use crate::storage::{
-    Batch, Body, Disk, HintHead, HintId, IndexOptions, LogEnd, Options, Store, StoreError,
-    ValuePointer,
+    Batch, Body, Disk, HintHead, HintId, IndexOptions, LogEnd, Options, RangeContext, Store,
+    StoreError, ValuePointer,
 };
 use crate::types::Subkey;
 
@@ -227,7 +227,10 @@ impl SalvageState {
         for record in start.records().flatten() {
             // The checkpoint's clocks are newer than the first records. Applied now, they could
             // cover a value whose record is lost further on.
-            if matches!(record, Record::Clock { .. } | Record::Mark { .. }) {
+            if matches!(
+                record,
+                Record::Clock { .. } | Record::Mark { .. } | Record::RangeContext(_)
+            ) {
                 pieces.later.push(record);
             } else {
                 pieces.record(record);
@@ -370,10 +373,25 @@ impl SalvageState {
                 self.refused.insert(actor);
             }
             Record::SlotReset { slot } => self.reset_slot(slot),
+            Record::RangeContext(range) => self.add_range_context(&range),
             // The new log is marked as recovering in any case.
             Record::Recovering { .. } => {}
         }
         true
+    }
+
+    /// A key from before a gap is left out, because the context may cover its lost value.
+    fn add_range_context(&mut self, range: &RangeContext) {
+        let id = |(token, key): &(Token, Key)| (range.slot(), *token, key.clone());
+        let after = range.after.clone().unwrap_or((Token(0), Key::FIRST));
+        for at in self.fresh.range((Bound::Excluded(id(&after)), Bound::Included(id(&range.last))))
+        {
+            self.keys
+                .get_mut(at)
+                .expect("what is fresh is there")
+                .entry
+                .extend_residual(&range.context);
+        }
     }
 
     fn reset_slot(&mut self, slot: Slot) {

@@ -63,7 +63,10 @@ impl Store {
         from: &Key,
         end: &dyn Fn() -> Option<Key>,
     ) -> impl Iterator<Item = (Cow<'_, Key>, Entry<ValuePointer>)> + use<'_> {
-        self.index.subkeys(token, from, end).map(|(key, held)| (key, held.entry()))
+        self.index.subkeys(token, from, end).map(move |(key, held)| {
+            let entry = self.index.with_range_context(token, &key, held.entry());
+            (key, entry)
+        })
     }
 
     /// The subkeys in a slot that have a value whose dot `clock` lacks, unless only a walk over the

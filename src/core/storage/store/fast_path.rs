@@ -87,7 +87,7 @@ impl Store {
 
     /// Like [`Store::find`], whether or not the key has subkeys.
     pub fn find_plain(&mut self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
-        let keys = self.index.keys(slot)?;
+        let keys = self.index.keys(slot).filter(|_| !self.index.has_range_contexts(slot))?;
         let spot = keys.find(token, key);
         // A cached key is looked up only once, so the cache costs it next to nothing.
         let Some(entry) = keys.at(spot) else {
@@ -101,7 +101,7 @@ impl Store {
 
     /// Like [`Store::find_plain`], for a key that its request has loaded already.
     pub fn find_loaded(&self, slot: Slot, token: Token, key: &[u8]) -> Option<FoundKey> {
-        let keys = self.index.keys(slot)?;
+        let keys = self.index.keys(slot).filter(|_| !self.index.has_range_contexts(slot))?;
         let spot = keys.find(token, key);
         let entry = keys.at(spot);
         if entry.is_none() && self.index.needs_loading(slot, token, key) {
@@ -115,7 +115,7 @@ impl Store {
     #[inline]
     pub fn find_member(&self, at: &Position) -> Option<Option<ValuePointer>> {
         let slot = at.0.slot();
-        if self.index.has_evicted(slot) {
+        if self.index.has_evicted(slot) || self.index.has_range_contexts(slot) {
             return None;
         }
         let Some(collections) = self.index.collections(slot) else { return Some(None) };
@@ -176,7 +176,9 @@ impl Store {
     pub fn only_dot_of_subkey(&mut self, at: &Position) -> Option<Dot> {
         self.index.load(at.0, at.1.as_bytes());
         match self.index.collections(at.0.slot())?.get(at)? {
-            IndexEntry::Single { dot, .. } => Some(*dot),
+            IndexEntry::Single { dot, .. } => {
+                Some(*dot).filter(|_| !self.index.has_range_contexts(at.0.slot()))
+            }
             IndexEntry::Full(_) => None,
         }
     }
@@ -192,6 +194,7 @@ impl Store {
         let (slot, token, key) = (at.0.slot(), at.0, at.1.as_bytes());
         self.index.load(token, key);
         match self.index.collections(slot).and_then(|it| it.get(at)) {
+            _ if self.index.has_range_contexts(slot) => return false,
             Some(IndexEntry::Single { dot: old, .. }) if replaces(*old) => {}
             Some(_) => return false,
             None => {}

@@ -22,6 +22,7 @@ pub struct IndexedKey<'a> {
     pub token: Token,
     key: HeldKey<'a>,
     held: Cow<'a, IndexEntry>,
+    store: &'a Store,
 }
 
 impl IndexedKey<'_> {
@@ -37,7 +38,13 @@ impl IndexedKey<'_> {
 
     /// The key's entry without the values.
     pub fn dots(&self) -> Entry<()> {
-        self.held.entry().map(|_, _| ())
+        let entry = self.held.entry().map(|_, _| ());
+        let index = &self.store.index;
+        if index.has_range_contexts(self.token.slot()) {
+            index.with_range_context(self.token, &self.key(), entry)
+        } else {
+            entry
+        }
     }
 
     /// The values that have expired at this time.
@@ -65,13 +72,13 @@ impl Store {
     /// The keys of a slot in (token, key) order, from a token on. Subkeys are left out.
     pub fn keys_from(&self, slot: Slot, from: Token) -> impl Iterator<Item = IndexedKey<'_>> {
         let keys = self.index.held(slot, Some(&(from, Key::FIRST)), false);
-        keys.map(|(token, key, held)| IndexedKey { token, key, held })
+        keys.map(|(token, key, held)| IndexedKey { token, key, held, store: self })
     }
 
     /// The plain entry of a key, if it has one.
     pub fn indexed_key<'a>(&'a self, token: Token, key: &'a Key) -> Option<IndexedKey<'a>> {
         let held = self.index.get(token.slot(), token, key)?;
-        Some(IndexedKey { token, key: HeldKey::Whole(Cow::Borrowed(key)), held })
+        Some(IndexedKey { token, key: HeldKey::Whole(Cow::Borrowed(key)), held, store: self })
     }
 
     /// Prepares for [`Store::names_from`], and must be called again after each change. Returns

@@ -13,7 +13,8 @@ use crate::storage::error::StoreError;
 use crate::storage::files::names::file_name;
 use crate::storage::log::record;
 use crate::storage::{
-    DiskRead, Expiry, HintHead, HintId, Position, ReadResult, ReadTicket, ValuePointer,
+    DiskRead, Expiry, HintHead, HintId, Position, RangeContext, ReadResult, ReadTicket,
+    ValuePointer,
 };
 
 impl Store {
@@ -35,12 +36,28 @@ impl Store {
 
     /// A key's entry.
     pub fn entry(&self, slot: Slot, key: &Key) -> Option<Entry<ValuePointer>> {
-        self.index.get(slot, Token::of(key), key).map(|it| it.entry())
+        let token = Token::of(key);
+        self.index
+            .get(slot, token, key)
+            .map(|it| self.index.with_range_context(token, key, it.entry()))
     }
 
     /// Like [`Store::entry`], for a caller that knows the key's token.
     pub fn entry_at(&self, token: Token, key: &Key) -> Option<Entry<ValuePointer>> {
-        self.index.get(token.slot(), token, key).map(|it| it.entry())
+        self.index
+            .get(token.slot(), token, key)
+            .map(|it| self.index.with_range_context(token, key, it.entry()))
+    }
+
+    /// The entry to which a delta is applied. A key without one may still have a range context.
+    pub fn entry_to_change(&self, token: Token, key: &Key) -> Entry<ValuePointer> {
+        let entry = self.index.get(token.slot(), token, key).map(|it| it.entry());
+        self.index.with_range_context(token, key, entry.unwrap_or_default())
+    }
+
+    /// The residual contexts that ranges of a slot's keys share, in order.
+    pub fn range_contexts(&self, slot: Slot) -> impl DoubleEndedIterator<Item = &RangeContext> {
+        self.index.range_contexts(slot)
     }
 
     /// The entries of a slot in (token, key) order, after a position.
@@ -68,7 +85,11 @@ impl Store {
         subkeys: bool,
     ) -> Box<dyn Iterator<Item = (Position, Entry<ValuePointer>)> + '_> {
         let held = self.index.held(slot, after, subkeys);
-        Box::new(held.map(|(token, key, held)| ((token, key.to_key()), held.entry())))
+        Box::new(held.map(|(token, key, held)| {
+            let key = key.to_key();
+            let entry = self.index.with_range_context(token, &key, held.entry());
+            ((token, key), entry)
+        }))
     }
 
     /// The slots that have a clock, ascending.

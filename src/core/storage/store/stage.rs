@@ -9,14 +9,14 @@ use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::index::entry::IndexEntry;
 use crate::storage::log::record::EntryDots;
-use crate::storage::{Body, HintHead, HintId};
+use crate::storage::{Body, HintHead, HintId, RangeContext};
 
 impl Store {
     /// Makes the next staged records, up to `bytes` in total, share one batch, so that they survive
     /// a crash together or not at all. Otherwise a record that does not fit into the rest of a
-    /// segment opens another batch. This has no effect if `bytes` exceed a segment.
-    pub fn keep_together(&mut self, bytes: u64) {
-        self.staging.keep_together(&self.segments, bytes);
+    /// segment opens another batch. Returns `false`, and has no effect, if `bytes` exceed a segment.
+    pub fn keep_together(&mut self, bytes: u64) -> bool {
+        self.staging.keep_together(&self.segments, bytes)
     }
 
     /// Replaces the key's entry and adds `dots` to the slot's clock, in one record. An empty entry
@@ -94,6 +94,19 @@ impl Store {
         self.staging.add(&self.segments, |writer| writer.mark(slot, mark));
         self.index.record_in(self.staging.end().0);
         self.index.raise_mark(slot, mark);
+    }
+
+    /// Gives a range of keys a residual context. It must begin after the slot's [`Store::range_contexts`],
+    /// and be in one batch with the entries that rely on it.
+    pub fn stage_range_context(&mut self, range: RangeContext) {
+        self.staging.add(&self.segments, |writer| writer.range_context(&range));
+        self.index.record_in(self.staging.end().0);
+        self.index.add_range_context(range);
+    }
+
+    /// Forgets the range contexts that single writes have brought into their slots' clocks.
+    pub fn drop_covered_ranges(&mut self) {
+        self.index.drop_all_covered_ranges();
     }
 
     /// Records that this log lacks synced data, or that it has caught up with the other replicas.

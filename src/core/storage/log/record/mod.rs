@@ -28,6 +28,8 @@
 //!   that are appended to that list
 //! - 9, refused: actor u64; deltas with dots of this actor are refused from now on
 //! - 10, slot reset: slot u16; its clock, entries, delete log and low-water mark are dropped
+//! - 11, range context, since format 7: slot u16 · the key before the range (run, empty at the
+//!   start of the slot) · its last key (run) · a dot set that is a residual context of all its keys
 //! - 17 and 18: reserved for policies, 18 for those of buckets; no release writes them yet
 //!
 //! A *dot* is an actor (u64) and a counter (varint). *Dots* are a varint count and that many dots.
@@ -65,7 +67,7 @@ use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Resolve, RetiredActors,
 use crate::fields::Malformed;
 use crate::key::Key;
 use crate::ring::{Slot, Token};
-use crate::storage::{HintId, ValuePointer};
+use crate::storage::{HintId, RangeContext, ValuePointer};
 
 pub(in crate::storage) use read::{Records, decode_value, is_intact};
 pub(in crate::storage) use short::ShortRecord;
@@ -81,6 +83,7 @@ const RECOVERING: u8 = 7;
 const RETIRED: u8 = 8;
 const REFUSED: u8 = 9;
 const SLOT_RESET: u8 = 10;
+const RANGE_CONTEXT: u8 = 11;
 
 const HERE: u8 = 0;
 const THERE: u8 = 1;
@@ -145,6 +148,8 @@ pub(in crate::storage) enum Record {
     Refused { actor: Actor },
     /// Empties the slot.
     SlotReset { slot: Slot },
+    /// Gives a range of keys a residual context.
+    RangeContext(RangeContext),
 }
 
 impl Resolve for Record {
@@ -154,6 +159,7 @@ impl Resolve for Record {
             Record::Clock { clock, .. } => clock.resolve(retired),
             Record::Hint { delta, .. } => delta.resolve(retired),
             Record::Mark { mark, .. } => mark.resolve(retired),
+            Record::RangeContext(range) => range.context.resolve(retired),
             Record::HintDone { .. }
             | Record::Recovering { .. }
             | Record::Retired { .. }

@@ -5,19 +5,20 @@
 
 use super::short::{ShortKey, ShortRecord, Source, is_short};
 use super::{
-    BadRecord, CLOCK, DELETES, ENTRY, EXPIRIES, GONE, HERE, HINT, HINT_DONE, MARK, RECOVERING,
-    REFUSED, RENEWALS, REPLACED, RETIRED, Record, SLOT_RESET, Stored, THERE, VALUE_CRC_BYTES,
+    BadRecord, CLOCK, DELETES, ENTRY, EXPIRIES, GONE, HERE, HINT, HINT_DONE, MARK, RANGE_CONTEXT,
+    RECOVERING, REFUSED, RENEWALS, REPLACED, RETIRED, Record, SLOT_RESET, Stored, THERE,
+    VALUE_CRC_BYTES,
 };
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::checksum::crc32c;
 use crate::fields::{Malformed, Reader};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
-use crate::storage::{HintId, ValuePointer};
+use crate::storage::{HintId, RangeContext, ValuePointer};
 use crate::types::Subkey;
 
 /// The record kinds that change only one slot, which is their first field.
-const OF_SLOT: [u8; 5] = [ENTRY, GONE, CLOCK, MARK, SLOT_RESET];
+const OF_SLOT: [u8; 6] = [ENTRY, GONE, CLOCK, MARK, SLOT_RESET, RANGE_CONTEXT];
 
 /// Whether the bytes that a [`ValuePointer`] covers match their checksum.
 pub(in crate::storage) fn is_intact(bytes: &[u8]) -> bool {
@@ -140,6 +141,7 @@ impl<'a> Records<'a> {
                 _ => return Err(Malformed("an invalid flag of a copy that catches up").into()),
             },
             RETIRED => fields.retired()?,
+            RANGE_CONTEXT => fields.range_context()?,
             REFUSED => Record::Refused { actor: Actor::from_bits(fields.reader.u64_le()?) },
             SLOT_RESET => Record::SlotReset { slot: fields.slot()? },
             other => return Err(BadRecord::Unknown(format!("a record of kind {other}"))),
@@ -256,6 +258,22 @@ impl<'a> Fields<'a> {
         let count = self.reader.count(8)?;
         let actors = (0..count).map(|_| Ok(Actor::from_bits(self.reader.u64_le()?)));
         Ok(Record::Retired { before, actors: actors.collect::<Result<_, Malformed>>()? })
+    }
+
+    fn range_context(&mut self) -> Result<Record, Malformed> {
+        let slot = self.slot()?;
+        let position = |key: Key| (Token::of(&key), key);
+        let after =
+            Some(self.reader.run()?).filter(|key| !key.is_empty()).map(to_key).transpose()?;
+        let range = RangeContext {
+            after: after.map(position),
+            last: position(self.key()?),
+            context: DotSet::decode(&mut self.reader)?,
+        };
+        if range.slot() != slot || !range.contains(&range.last) {
+            return Err(Malformed("an invalid range of keys"));
+        }
+        Ok(Record::RangeContext(range))
     }
 
     fn slot(&mut self) -> Result<Slot, Malformed> {

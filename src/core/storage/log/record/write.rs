@@ -5,15 +5,16 @@
 
 use super::short::ShortKey;
 use super::{
-    CLOCK, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE, MARK, RECOVERING,
-    REFUSED, RENEWALS, REPLACED, RETIRED, SLOT_RESET, ShortRecord, THERE, VALUE_CRC_BYTES,
+    CLOCK, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE, MARK, RANGE_CONTEXT,
+    RECOVERING, REFUSED, RENEWALS, REPLACED, RETIRED, SLOT_RESET, ShortRecord, THERE,
+    VALUE_CRC_BYTES,
 };
 use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value, ValueRef};
 use crate::checksum::crc32c;
 use crate::fields::WriteFields;
 use crate::key::Key;
 use crate::ring::{Slot, Token};
-use crate::storage::{Body, HintId, ValuePointer};
+use crate::storage::{Body, HintId, RangeContext, ValuePointer};
 
 /// The range of a value's stored bytes, relative to the start of their record.
 #[derive(Debug, Clone, Copy)]
@@ -205,6 +206,15 @@ impl<'a> RecordWriter<'a> {
         self.begin(MARK);
         self.out.put_u16_le(slot.number());
         mark.encode(self.out);
+        self.end();
+    }
+
+    pub(in crate::storage) fn range_context(mut self, range: &RangeContext) {
+        self.begin(RANGE_CONTEXT);
+        self.out.put_u16_le(range.slot().number());
+        self.out.put_run(range.after.as_ref().map_or(&[], |(_, key)| key.as_bytes()));
+        self.out.put_run(range.last.1.as_bytes());
+        range.context.encode(self.out);
         self.end();
     }
 

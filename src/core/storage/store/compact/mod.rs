@@ -201,6 +201,7 @@ impl Store {
             if !mark.is_empty() {
                 put(&|writer| writer.mark(slot, mark));
             }
+            index.range_contexts(slot).for_each(|range| put(&|writer| writer.range_context(range)));
         }
         // Preserve the highest hint ID, so that no ID is used twice. If that hint is undelivered,
         // its own record does so, and a "hint done" record would delete it.

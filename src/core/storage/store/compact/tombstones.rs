@@ -85,6 +85,7 @@ impl Examine for TombstoneSearch {
             Record::Hint { .. }
             | Record::Clock { .. }
             | Record::Mark { .. }
+            | Record::RangeContext(_)
             | Record::Recovering { .. }
             | Record::Retired { .. }
             | Record::Refused { .. } => {}
