@@ -26,20 +26,7 @@ pub(crate) fn grouped(number: u64) -> String {
     text
 }
 
-/// A size with a binary unit: `312 bytes`, `4.0 KiB`, `1.2 MiB`.
-pub(crate) fn size(bytes: u64) -> String {
-    const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
-    if bytes < 1024 {
-        return count(bytes, "byte", "bytes");
-    }
-    let mut amount = bytes as f64 / 1024.0;
-    let mut unit = 0;
-    while amount >= 1024.0 && unit + 1 < UNITS.len() {
-        amount /= 1024.0;
-        unit += 1;
-    }
-    format!("{amount:.1} {}", UNITS[unit])
-}
+pub(crate) use ringdove_core::control::size;
 
 /// Like `humantime::parse_duration`, but without its panic when the terms add up to exactly 2^64
 /// seconds. No single term can cause that, so the terms are first parsed and added one by one.

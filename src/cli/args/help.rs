@@ -88,7 +88,7 @@ const GROUPS: [Group; 8] = [
     Group { heading: "Monitoring", commands: &["status", "members", "ring", "doctor", "top"] },
     Group {
         heading: "Ring changes",
-        commands: &["plan", "apply", "pause", "resume", "abort", "force-epoch"],
+        commands: &["plan", "apply", "pause", "resume", "copy-rate", "abort", "force-epoch"],
     },
     Group { heading: "Backups", commands: &["backup", "verify", "restore", "export", "import"] },
     Group { heading: "Tools", commands: &["secret", "token", "bench", "inspect", "manual"] },

@@ -56,8 +56,8 @@ pub(crate) use lease::RunArgs;
 pub(crate) use lease::{AcquireArgs, HeldArgs, LeaseArgs, LeaseCommand, LeaseName};
 pub(crate) use manual::ManualArgs;
 pub(crate) use plan::{
-    AbortArgs, ApplyArgs, ApplyChange, CopiesArgs, DoctorArgs, ForceArgs, Joins, LeaveArgs,
-    PauseArgs, PlanArgs, PlanChange, ResumeArgs, TopArgs, WeightArgs, ZoneArgs,
+    AbortArgs, ApplyArgs, ApplyChange, CopiesArgs, CopyRateArgs, DoctorArgs, ForceArgs, Joins,
+    LeaveArgs, PauseArgs, PlanArgs, PlanChange, ResumeArgs, TopArgs, WeightArgs, ZoneArgs,
 };
 pub(crate) use transact::TransactArgs;
 
@@ -254,6 +254,8 @@ pub(crate) enum Command {
     Pause(PauseArgs),
     /// Resume rebalancing
     Resume(ResumeArgs),
+    /// Show or limit how fast members copy data
+    CopyRate(CopyRateArgs),
     /// Cancel pending ring changes
     Abort(AbortArgs),
     /// Last resort: continue without a majority that is gone for good

@@ -251,6 +251,24 @@ Steps in progress finish first, so no partition is left without a quorum.";
 #[command(after_help = PAUSE_EXAMPLES)]
 pub(crate) struct PauseArgs {}
 
+const COPY_RATE_EXAMPLES: &str = "\
+Examples:
+  ringdove copy-rate                 shows the limit
+  ringdove copy-rate 50MB            each member copies at most 50 MB a second
+  ringdove copy-rate 200Mbit
+  ringdove copy-rate off             as fast as clients, links and disks allow
+
+The limit holds at once, also for a copy that is running. It covers joins,
+replacements, hints and catching up.";
+
+/// The arguments of `copy-rate`.
+#[derive(Debug, Clone, Args)]
+#[command(after_help = COPY_RATE_EXAMPLES)]
+pub(crate) struct CopyRateArgs {
+    /// The amount per second, in kB, MB, GB, KiB, MiB, GiB, kbit, Mbit or Gbit; or `off`
+    pub rate: Option<String>,
+}
+
 const RESUME_EXAMPLES: &str = "\
 Examples:
   ringdove resume

@@ -12,7 +12,8 @@ use crate::key::{Key, is_serial_bucket};
 use crate::ring::steps::SettingChange;
 use crate::ring::{RedisSettings, database_of};
 use crate::wire::{
-    ActivityQuery, Answer, ClusterAnswer, ClusterRequest, KeyBounds, Request, Response,
+    ActivityQuery, Answer, ChangeOutcome, ClusterAnswer, ClusterRequest, KeyBounds, Request,
+    Response,
 };
 
 /// The cluster's settings for Redis clients. A node of an earlier release has the default ones.
@@ -44,13 +45,7 @@ pub(super) async fn map(
     settings.map(database, bucket);
     let new = settings.bucket_of(database).expect("the number was checked");
     let change = SettingChange::MapDatabase { database, bucket: bucket.map(str::to_owned) };
-    let answer = client.execute(Request::Cluster(ClusterRequest::Change(change))).await;
-    let Response::Answer(Answer::Changed(outcome)) = answer.map_err(failed)? else {
-        return Err(wrong_answer());
-    };
-    if outcome.changed {
-        await_members(&client, outcome.epoch, output).await;
-    }
+    let outcome = change_setting(&client, change, output).await?;
     let ok = output.paint.good("ok");
     output.print(match outcome.changed {
         _ if output.format == Format::Json => render::json_line(&outcome),
@@ -123,4 +118,20 @@ pub(super) fn failed(error: RequestError) -> CliError {
             .to_owned();
     }
     failure
+}
+
+/// Changes a setting of the cluster, and waits until the members have it.
+pub(super) async fn change_setting(
+    client: &Client,
+    change: SettingChange,
+    output: &mut Output,
+) -> Result<ChangeOutcome, CliError> {
+    let answer = client.execute(Request::Cluster(ClusterRequest::Change(change))).await;
+    let Response::Answer(Answer::Changed(outcome)) = answer.map_err(failed)? else {
+        return Err(wrong_answer());
+    };
+    if outcome.changed {
+        await_members(client, outcome.epoch, output).await;
+    }
+    Ok(outcome)
 }

@@ -12,6 +12,7 @@ mod bucket;
 mod console;
 #[cfg(feature = "http")]
 pub(super) mod console_port;
+mod copy_rate;
 mod databases;
 mod delete;
 mod demo;
@@ -110,6 +111,7 @@ async fn dispatch(
         Command::Plan(args) => plan::plan(common, args, output).await,
         Command::Apply(args) => apply::apply(common, args, output).await,
         Command::Pause(_) => apply::pause(common, output).await,
+        Command::CopyRate(args) => copy_rate::copy_rate(common, args, output).await,
         Command::Resume(args) => apply::resume(common, args, output).await,
         Command::Abort(_) => apply::abort(common, output).await,
         Command::ForceEpoch(args) => apply::force(common, args, output).await,

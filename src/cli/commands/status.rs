@@ -8,6 +8,7 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
+use crate::cli::ring_change::progress_lines::ProgressLines;
 use crate::rt;
 use crate::wire::{KeyCacheInfo, PlacementInfo, Status};
 
@@ -29,7 +30,7 @@ pub(crate) async fn status(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let Report { status, placement, key_cache, history_bytes } = match args.wait {
-        Some(wait) => wait_for_health(common, Instant::now() + wait).await?,
+        Some(wait) => wait_for_health(common, Instant::now() + wait, output).await?,
         None => ask_status(common).await?,
     };
     let details = render::StatusDetails { placement: placement.as_ref(), key_cache, history_bytes };
@@ -43,7 +44,12 @@ pub(crate) async fn status(
 
 /// Polls one endpoint after the other until each has reported the same healthy cluster, or until
 /// the deadline. Returns the last answer.
-async fn wait_for_health(common: &Common, until: Instant) -> Result<Report, CliError> {
+async fn wait_for_health(
+    common: &Common,
+    until: Instant,
+    output: &mut Output,
+) -> Result<Report, CliError> {
+    let mut lines = ProgressLines::new();
     let mut left = common.endpoint.iter();
     let mut first: Option<(&String, String)> = None;
     let mut next = left.next();
@@ -79,6 +85,11 @@ async fn wait_for_health(common: &Common, until: Instant) -> Result<Report, CliE
                 (first, next) = (None, left.next());
             }
             Ok(_) | Err(_) => {}
+        }
+        if let Ok(report) = &answer
+            && lines.take_turn()
+        {
+            ProgressLines::print(&report.status, output);
         }
         rt::sleep(POLL_INTERVAL).await;
     }

@@ -4,4 +4,5 @@
 mod lost_copies;
 mod overruled;
 pub(super) mod parse;
+pub(crate) mod progress_lines;
 pub(super) mod send;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::lost_copies;
 use super::overruled::{Outcome, overruled};
+use super::progress_lines::ProgressLines;
 use crate::cli::args::{Common, Format};
 use crate::cli::connection::Client;
 use crate::cli::connection::connect;
@@ -141,7 +142,17 @@ async fn follow_progress(
     output: &mut Output,
 ) -> Exit {
     let (mut all, mut drawn, mut moved) = (RemainingWork::default(), 0, false);
+    let mut lines = ProgressLines::new();
     loop {
+        if lines.take_turn()
+            && let Ok(status) = client.status().await
+        {
+            if drawn > 0 {
+                // The line takes the place of the bars, which are drawn again below it.
+                output.say(&format!("\x1b[{}A\x1b[J", std::mem::take(&mut drawn)));
+            }
+            ProgressLines::print(&status, output);
+        }
         // An error is not final, because the node may be restarting.
         let ring = match client.ask(Question::Ring).await {
             Ok(Answer::Ring(ring)) => Some(ring),

@@ -96,6 +96,7 @@ pub use local_node::notice::{Notice, Severity};
 pub use problems::SECURE;
 pub use recovery::last_copy::OtherReplicas;
 pub use recovery::roll_call::RollCall;
+pub use reports::copying::size;
 pub use state::proposal::Proposal;
 pub use state::{ConfigError, ControlConfig, ControlState, Former, Moved, Predecessor, unusable};
 
@@ -329,10 +330,10 @@ impl Control {
         self.core.me.timeout_factor = factor;
     }
 
-    /// Sets how many request frames this node's shards have handled since the start. Rebalancing
-    /// slows down under high load.
-    pub fn set_request_frames(&mut self, frames: u64) {
-        self.driver.pacing.frames = frames;
+    /// Sets for how long requests have waited for this node's shards since the start, on average over
+    /// the shards. Rebalancing slows down while that time grows fast.
+    pub fn set_delayed(&mut self, time: Duration) {
+        self.driver.pacing.delayed = time;
     }
 
     /// Sets the secrets that protect this node from now on.

@@ -44,6 +44,7 @@ pub fn found(cluster: ClusterId, secret: Secret, members: Vec<Member>, settings:
         policies: Default::default(),
         placement: Default::default(),
         restores: Vec::new(),
+        copy_rate: None,
         secret,
         dead,
         highest,

@@ -135,6 +135,16 @@ impl Ring {
         self.lost.contains(&number) || self.member(number).is_some_and(|it| self.is_reborn(it))
     }
 
+    /// Whether a partition lacks a replica: it has too few, or one that is lost or down.
+    pub fn lacks_replica(
+        &self,
+        partition: &Partition,
+        is_up: impl Fn(MemberNumber) -> bool,
+    ) -> bool {
+        partition.row.len() < usize::from(self.settings.copies)
+            || partition.row.iter().any(|it| !is_up(*it) || self.lost.contains(it))
+    }
+
     /// The pulls that a partition's step requires of a member, if it requires any.
     pub fn duty(&self, partition: &Partition, member: MemberNumber) -> Option<Duty> {
         let none = |stage| Duty {

@@ -93,6 +93,9 @@ pub struct Ring {
     /// partitions got a new epoch, oldest first. Not serialized while empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restores: Vec<u64>,
+    /// The most bytes per second that one member copies. Not serialized while there is no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy_rate: Option<u64>,
 }
 
 /// A member that left while it did not answer. Only its disk may hold some writes, so its actors

@@ -98,19 +98,26 @@ pub struct ShardConfig {
     /// oldest slots are trimmed, and a replica that lacks one of their deletes is sent the slot's
     /// full key list.
     pub delete_log_max: u64,
-    /// How many slots are copied at a time.
+    /// The most slots that are copied at a time.
     pub asks_max: usize,
-    /// The copying of a slot is abandoned until a later round if it makes no progress for this
-    /// long.
+    /// The copying of a slot is put off until a later round if its source is silent for this long.
     pub ask_timeout: Duration,
-    /// The target size of a page of anti-entropy, in bytes. A single entry may exceed it.
+    /// A page or a hint gets up to this many times its timeout from a peer that is merely slow.
+    pub slow_peer_factor: u32,
+    /// A hint whose values have more bytes is copied in pieces.
+    pub offer_bytes_min: u64,
+    /// So is a page with more bytes than this, whatever its requester would take.
+    pub whole_page_bytes_max: u64,
+    /// A large slot is copied from another source after this many bytes.
+    pub source_turn_bytes: u64,
+    /// The largest target size of a page that is sent whole, in bytes. A single entry may exceed it.
     pub page_bytes: u64,
     /// The keys of a page share one residual context if there are at least this many.
     pub range_context_keys_min: usize,
     /// The lowest rate at which data is copied from peers, in bytes per second. It holds even if
     /// that slows clients down.
     pub copy_rate_min: u64,
-    /// The highest rate at which data is copied from peers, in bytes per second.
+    /// The rate from which a copy that has slowed clients down runs freely again.
     pub copy_rate_max: u64,
     /// How many keys are checked in each round for a residual context that the clock now covers.
     pub strips_per_round: usize,
@@ -167,7 +174,7 @@ impl Default for ShardConfig {
             operation_bytes_max: 8 << 20,
             hint_bytes_max: 1 << 30,
             key_memory_max: u64::MAX,
-            hints_in_flight_max: 64,
+            hints_in_flight_max: 4_096,
             hint_timeout: Duration::from_secs(5),
             hint_retry: Duration::from_secs(1),
             replica_set_retry: Duration::from_millis(100),
@@ -176,7 +183,11 @@ impl Default for ShardConfig {
             transition_interval: Duration::from_millis(200),
             clocks_max: 1_024,
             delete_log_max: 1 << 18,
-            asks_max: 8,
+            asks_max: 1_024,
+            slow_peer_factor: 16,
+            offer_bytes_min: 4 << 10,
+            whole_page_bytes_max: 1 << 20,
+            source_turn_bytes: 1 << 20,
             ask_timeout: Duration::from_secs(5),
             page_bytes: 1 << 20,
             range_context_keys_min: 4,

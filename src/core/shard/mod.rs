@@ -286,7 +286,7 @@ impl Shard {
     pub fn next_deadline(&self) -> Option<Duration> {
         let view = self.core.view.as_ref()?;
         let hints = self.hints.next_retry(view, self.core.now.elapsed);
-        let pull = self.anti_entropy.next_pull(&self.core);
+        let pull = self.anti_entropy.next_pull();
         let (round, look) = (
             self.anti_entropy.next_round(self.outgoing.has_outgoing()),
             self.actor_votes.next_deadline(),
@@ -309,6 +309,7 @@ impl Shard {
             hints,
             pull,
             self.anti_entropy.next_trim(),
+            self.core.offers.next_deadline(),
             look,
             compaction,
             removal,
@@ -368,9 +369,9 @@ impl Shard {
         self.core.metrics.bytes_copied
     }
 
-    /// How many frames of reads and writes the shard has handled, from clients and from members.
-    pub fn request_frames(&self) -> u64 {
-        self.core.request_frames()
+    /// For how long the driver has been in rounds that were so long that requests waited.
+    pub fn delayed(&self) -> Duration {
+        self.core.load_shedder.delayed
     }
 
     /// The memory that the keys take, and the memory that they may take, in bytes.

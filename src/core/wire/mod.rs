@@ -77,6 +77,9 @@ pub use many_keys::keys::*;
 pub use many_keys::typed_keys::{KeyQuery, KeyTypes, TypedKey, TypedKeyPage};
 pub(crate) use messages::batch::RECORD_BYTES;
 pub use messages::batch::WriteBatch;
+pub use messages::copy::{
+    CopyLimit, CopyMessage, CopyProgress, Offer, PageLimits, StuckCause, StuckCopy,
+};
 pub use messages::journal::{
     Gap, JournalPage, JournalPosition, JournalStart, ReadJournal, WaitMessage,
 };

@@ -301,7 +301,9 @@ impl ControlLoop {
 
     fn pass_on_shard_stats(&mut self) {
         let stats = || self.context.drivers.iter().map(Mailbox::stats);
-        self.control.set_request_frames(stats().map(|it| it.frames).sum());
+        self.control.set_delayed(
+            stats().map(|it| it.delayed).sum::<Duration>() / self.context.shards.into(),
+        );
         self.control.set_key_count(stats().map(|it| it.keys).sum());
         self.control.set_keys_full(stats().any(|it| it.keys_full));
         let backlog_ms = stats().map(|it| it.expiry_backlog_ms).max().unwrap_or(0);

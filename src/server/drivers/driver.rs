@@ -93,6 +93,8 @@ pub(in crate::server) struct Driver {
     log: LogAppender,
     pub(super) index: IndexWriter,
     readers: Pool<ReadJob>,
+    /// The reads of copies and of the scrub have their own queue, so that no client's waits in it.
+    background_readers: Pool<ReadJob>,
     /// The buffer into which sockets are read.
     pub(in crate::server) buffer: Vec<u8>,
     pub(in crate::server) effects: Vec<Effect>,
@@ -143,9 +145,12 @@ impl Driver {
         let progress = Arc::clone(&context.progress);
         let read = move |job: ReadJob| {
             let _operation = progress.begin_operation();
+            let is_background = job.is_background;
             let (ticket, result) = job.run();
-            mailbox.complete(Completion::Read(ticket, result));
+            mailbox.complete(Completion::Read { ticket, result, is_background });
         };
+        let background_readers =
+            Pool::new(format!("copy-{}", context.number), READERS_MAX / 2, read.clone());
         let readers = Pool::new(format!("read-{}", context.number), READERS_MAX, read);
         let mut shard = Shard::new(store, config);
         shard.share_clock(context.stamps.clone());
@@ -172,6 +177,7 @@ impl Driver {
             log,
             index: IndexWriter::new(&context),
             readers,
+            background_readers,
             buffer: vec![0; BUFFER_BYTES],
             effects: Vec::new(),
             redis_requests: Vec::new(),
@@ -235,7 +241,7 @@ impl Driver {
             hints,
             copied,
             log,
-            frames: self.shard.request_frames(),
+            delayed: self.shard.delayed(),
             keys: self.shard.store().key_count(),
             expiry_backlog_ms: self.shard.expiry_backlog_ms(),
             keys_full: self.shard.refuses_new_keys(),
@@ -329,7 +335,7 @@ impl Driver {
         self.index.tend(self.shard.store_mut(), self.now.elapsed);
         self.log.schedule_segment_work(&mut self.shard, self.now.elapsed);
         for job in self.shard.store_mut().disk_mut().take_read_jobs() {
-            self.readers.submit(job);
+            self.readers_for(job.is_background).submit(job);
         }
         self.log.record_log_end(&self.shard)?;
         self.log.report_disk_state(&self.shard);
@@ -356,6 +362,10 @@ impl Driver {
         if away >= PAUSE_MIN * self.context.timeout_factor {
             self.step(Event::Woken(away));
         }
+    }
+
+    fn readers_for(&mut self, is_background: bool) -> &mut Pool<ReadJob> {
+        if is_background { &mut self.background_readers } else { &mut self.readers }
     }
 
     fn fire_timers(&mut self) {
@@ -451,8 +461,8 @@ impl Driver {
             Completion::Segment(made) => {
                 self.log.on_segment(&mut self.shard, made, self.now.elapsed)
             }
-            Completion::Read(ticket, result) => {
-                self.readers.on_done();
+            Completion::Read { ticket, result, is_background } => {
+                self.readers_for(is_background).on_done();
                 self.step(Event::Read(ticket, result));
                 while let Some(event) = self.shard.next_released() {
                     self.step(event);

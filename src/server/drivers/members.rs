@@ -231,6 +231,7 @@ impl Driver {
             | Payload::Wait(_)
             | Payload::Batched(_)
             | Payload::Time(_)
+            | Payload::Copy(_)
             | Payload::Relay(_)
             | Payload::Relayed(_)
             | Payload::WriteBatch(_) => self.step(Event::Peer(member, frame)),

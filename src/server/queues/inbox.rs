@@ -78,7 +78,7 @@ pub(in crate::server) enum Completion {
     /// The result of a job of the segment worker.
     Segment(SegmentJobResult),
     /// The bytes of a read that has waited for the disk.
-    Read(ReadTicket, Result<Vec<u8>, String>),
+    Read { ticket: ReadTicket, result: Result<Vec<u8>, String>, is_background: bool },
     /// A shard's part of a status that this driver gathers.
     Gathered(Origin, Gathered),
     /// A request that waits for a change. It is a completion, so that its end cannot overtake it.
@@ -192,8 +192,8 @@ pub(in crate::server) struct ShardStats {
     /// The number of bytes that the shard has copied from other members.
     pub(in crate::server) copied: u64,
     pub(in crate::server) log: LogStats,
-    /// The number of read and write frames that the shard has handled.
-    pub(in crate::server) frames: u64,
+    /// See [`Shard::delayed`](crate::shard::Shard::delayed).
+    pub(in crate::server) delayed: std::time::Duration,
     /// The number of keys with a value.
     pub(in crate::server) keys: u64,
     /// Whether the shard has no memory for new keys.

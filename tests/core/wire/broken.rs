@@ -39,6 +39,7 @@ fn fixed(kind: Kind) -> bool {
         | Kind::ReadJournal
         | Kind::JournalPage
         | Kind::Time
+        | Kind::Copy
         | Kind::Activity
         | Kind::Summary
         | Kind::SlotHashes
@@ -322,6 +323,7 @@ fn greetings_and_messages_do_not_stand_in_for_each_other() {
                         Kind::CommandBatch,
                         Kind::ReplyBatch,
                         Kind::Time,
+                        Kind::Copy,
                         Kind::Activity,
                         Kind::WriteBatch,
                         Kind::Publish,

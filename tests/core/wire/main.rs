@@ -88,6 +88,7 @@ fn decode(header: Header, body: Bytes) -> Result<Spoken, WireError> {
         | Kind::CommandBatch
         | Kind::ReplyBatch
         | Kind::Time
+        | Kind::Copy
         | Kind::Activity
         | Kind::EndWait => Frame::decode(header, &body).map(Spoken::Payload),
         _ => wire::decode(header, body).map(Spoken::Message),

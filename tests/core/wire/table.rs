@@ -31,6 +31,7 @@ fn a_header_says_the_same_as_the_request_behind_it() {
             | Payload::Activity(_)
             | Payload::Batched(_)
             | Payload::Time(_)
+            | Payload::Copy(_)
             | Payload::Wait(_)
             | Payload::Relay(_)
             | Payload::Relayed(_)

@@ -47,6 +47,7 @@ pub(crate) fn check(bytes: &[u8]) {
         | Kind::CommandBatch
         | Kind::ReplyBatch
         | Kind::Time
+        | Kind::Copy
         | Kind::Activity
         | Kind::EndWait => comes_back(header, &body, Frame::<Payload>::decode, encode),
         Kind::Policies | Kind::ClusterAnswer | Kind::Results | Kind::Watched => {

@@ -153,6 +153,10 @@ impl Brief for Payload {
                 };
                 format!("replies {}", Vec::from_iter(replies.iter().map(brief)).join(", "))
             }
+            Payload::Copy(ringdove::wire::CopyMessage::Piece(piece)) => {
+                format!("piece of {} bytes", piece.len())
+            }
+            Payload::Copy(message) => format!("{message:?}"),
             Payload::Time(time) => format!("time {}", time.0),
             Payload::WriteBatch(batch) => {
                 let deltas =

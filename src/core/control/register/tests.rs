@@ -37,6 +37,7 @@ pub(super) fn ring_of(ids: &[u128]) -> Ring {
         policies: Default::default(),
         placement: Default::default(),
         restores: Vec::new(),
+        copy_rate: None,
         protocol: 0,
     }
 }

@@ -174,6 +174,7 @@ impl Control {
             Problem::ExpiryBacklog { name: diagnosis.name(number), seconds }.of_member(number)
         }));
         found.extend(unreadable::problems(&self.core, &ring));
+        found.extend(super::copying::problems(&self.core, members));
         found.extend(members.read_only().map(|(number, disks)| {
             Problem::ReadOnly { name: diagnosis.name(number), disks }.of_member(number)
         }));

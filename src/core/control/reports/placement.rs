@@ -34,6 +34,7 @@ impl Control {
         };
         Some(PlacementInfo {
             epoch: ring.epoch.0,
+            copy_rate: ring.copy_rate,
             copies: ring.copies(),
             previous: ring.placement.previous.clone(),
             zones: counts.into_iter().map(zone).collect(),

@@ -102,7 +102,12 @@ impl Control {
         let (alarms, others): (Vec<Found>, Vec<Found>) =
             problems.into_iter().partition(|found| found.problem.is_alarm());
         let is_stuck = others.iter().any(|found| found.problem.blocks_rebalancing());
-        let progress = self.core.progress.sentence(self.core.me.now, is_stuck);
+        let progress = self.core.progress.sentence(
+            self.core.me.now,
+            is_stuck,
+            super::copying::outlook(&self.core, members),
+        );
+        let progress = progress.or_else(|| super::copying::catching_up(&self.core, members));
         let headline = [Some(availability.headline(apart)), availability.tolerance(ring), progress];
         let sentences = alarms.iter().map(Found::sentence).chain(headline.into_iter().flatten());
         let sentences = sentences.chain(gravest(&others)).collect();

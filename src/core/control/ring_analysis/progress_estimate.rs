@@ -56,8 +56,14 @@ impl ProgressEstimate {
     }
 
     /// The progress as one sentence, or `None` if no replica moves. `is_stuck` says that some
-    /// partitions wait for members that are down.
-    pub(in crate::control) fn sentence(&self, now: Now, is_stuck: bool) -> Option<String> {
+    /// partitions wait for members that are down. `by_bytes` is the better estimate, if the members
+    /// report their bytes.
+    pub(in crate::control) fn sentence(
+        &self,
+        now: Now,
+        is_stuck: bool,
+        by_bytes: Option<String>,
+    ) -> Option<String> {
         let ProgressEstimate { done, left, .. } = *self;
         if left == 0 {
             return None;
@@ -66,6 +72,8 @@ impl ProgressEstimate {
             "paused".to_owned()
         } else if is_stuck {
             "no estimate while it waits for members that are down".to_owned()
+        } else if let Some(outlook) = by_bytes {
+            outlook
         } else if done == 0 {
             "no estimate yet".to_owned()
         } else {
@@ -88,7 +96,7 @@ fn distance(from: &[MemberNumber], to: &[MemberNumber]) -> usize {
 }
 
 /// A duration such as `40 s`, `10 minutes` or `3 hours`, and never zero.
-fn roughly(time: Duration) -> String {
+pub(in crate::control) fn roughly(time: Duration) -> String {
     match time.as_secs().max(1) {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} minutes", (seconds + 30) / 60),
@@ -126,7 +134,7 @@ mod tests {
         let mut seen = ProgressEstimate::default();
         let mut adopt = |ring: &Ring, at: u64, later: u64| {
             seen.on_ring_adopted(ring, Duration::from_secs(at));
-            let sentence = seen.sentence(Duration::from_secs(at + later), false);
+            let sentence = seen.sentence(Duration::from_secs(at + later), false, None);
             sentence.map(|text| text.replace("Rebalancing replicas: ", "")).unwrap_or_default()
         };
         let mut ring = ring_of((1..=4).map(member));
@@ -151,7 +159,7 @@ mod tests {
         assert_eq!(adopt(&ring, 9_041, 0), "");
         ring = changed(&ring, RingChange::Leave(MemberNumber(2)));
         assert!(adopt(&ring, 9_999, 0).starts_with("0 of "), "the next one counts from zero");
-        let stuck = seen.sentence(Duration::from_secs(9_999), true).expect("it rebalances");
+        let stuck = seen.sentence(Duration::from_secs(9_999), true, None).expect("it rebalances");
         assert!(
             stuck.ends_with("no estimate while it waits for members that are down."),
             "{stuck}"

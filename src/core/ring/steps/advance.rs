@@ -84,7 +84,10 @@ pub fn advance(
             *known.copying.entry(incoming).or_default() += 1;
         }
     }
-    next.partitions.iter_mut().for_each(|partition| known.step(partition));
+    // A member copies only so many partitions at a time, and restoring a replica goes before balancing.
+    let mut partitions = Vec::from_iter(&mut next.partitions);
+    partitions.sort_by_cached_key(|partition| !ring.lacks_replica(partition, &known.is_up));
+    partitions.into_iter().for_each(|partition| known.step(partition));
     known.remove_departed(&mut next);
     if next.partitions.iter().all(|at| at.change.is_none() && at.goal.is_none()) {
         // The change of copies is complete, so an abort no longer reverses it.

@@ -161,6 +161,7 @@ fn needs_new_plan(ring_change: &RingChange, next: &Ring) -> bool {
         RingChange::Setting(
             SettingChange::SetPolicy { .. }
             | SettingChange::UnsetPolicy { .. }
+            | SettingChange::CopyRate(_)
             | SettingChange::MapDatabase { .. }
             | SettingChange::Events { .. },
         ) => false,

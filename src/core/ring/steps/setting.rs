@@ -44,7 +44,12 @@ pub enum SettingChange {
         /// The new classes.
         classes: EventClasses,
     },
+    /// Limits the bytes per second that each member copies, or lifts the limit. Since protocol 10.
+    CopyRate(Option<u64>),
 }
+
+/// A lower copy rate would keep members from ever catching up.
+const COPY_RATE_MIN: u64 = 10_000;
 
 pub(super) fn grant(next: &mut Ring, change: &SettingChange) -> Result<(), Refused> {
     let retentions = next.policies.retentions().to_vec();
@@ -60,6 +65,13 @@ pub(super) fn grant(next: &mut Ring, change: &SettingChange) -> Result<(), Refus
         SettingChange::Events { bucket, classes } => {
             next.policies.redis_mut().set_events(bucket.as_deref(), *classes);
         }
+        SettingChange::CopyRate(Some(..COPY_RATE_MIN)) => {
+            return refused(
+                "the copy rate must be at least 10 kB/s",
+                "to stop rebalancing: `ringdove pause`",
+            );
+        }
+        SettingChange::CopyRate(rate) => next.copy_rate = *rate,
         SettingChange::Copies(copies) => {
             check_copies(next, copies)?;
             if *copies != next.copies() {

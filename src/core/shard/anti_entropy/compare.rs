@@ -37,16 +37,19 @@ impl AntiEntropy {
         classes: u16,
     ) {
         let request = core.ids.draw();
+        let shared = self.shared.get(&peer).into_iter().flatten().copied();
+        // A former replica pulls nothing. It only lets the others pull from it.
+        let pulled = shared.filter(|index| view.ring.partitions[*index].is_sent(view.me));
+        let (omitted, compared): (Vec<_>, Vec<_>) =
+            pulled.partition(|index| self.is_pulling_partition(core, &view.ring, *index));
         let round = self.rounds.entry((peer, class)).or_default();
         round.is_repeat = round.request != 0;
         (round.request, round.awaited_since) = (request, None);
         // What the peer had in the last round should have arrived by now, if it was in flight.
         round.clocks_before = std::mem::take(&mut round.clocks_now);
         let fingerprints = partition_fingerprints(core, &view.ring, class, classes);
-        let shared = self.shared.get(&peer).into_iter().flatten();
-        // A former replica pulls nothing. It only lets the others pull from it.
-        let pulled = shared.filter(|index| view.ring.partitions[**index].is_sent(view.me));
-        let partitions = pulled.map(|index| {
+        round.omitted.extend(omitted.iter().map(|index| view.ring.partitions[*index].first));
+        let partitions = compared.iter().map(|index| {
             let fingerprint = fingerprints.get(index).copied().unwrap_or(0);
             (view.ring.partitions[*index].first, fingerprint)
         });
@@ -84,6 +87,12 @@ impl AntiEntropy {
         let (mut equal, mut lacking) = (Vec::new(), Vec::new());
         for (first, fingerprint) in theirs {
             let Some(index) = core.shared_partition(from, &view, first) else { continue };
+            // A copy that is being filled differs in every slot, and counts for nothing yet.
+            if view.ring.partitions[index].incoming() == Some(view.me)
+                && self.is_pulling_partition(core, &view.ring, index)
+            {
+                continue;
+            }
             // The peer must know whether this copy lost data itself: catching up with such a copy
             // proves less.
             lacking.extend(core.is_recovering_partition(&view.ring, index).then_some(first));
@@ -98,7 +107,7 @@ impl AntiEntropy {
             }
         }
         // Equal replicas send no answer, so idle traffic is one summary for each round.
-        if !partitions.is_empty() || !equal.is_empty() {
+        if !partitions.is_empty() || !equal.is_empty() || recovering && core.has_copying() {
             let recovering = lacking;
             let hashes = SlotHashes { slots, partitions, class, classes, equal, recovering };
             core.send(from, head, PeerMessage::SlotHashes(hashes));
@@ -122,7 +131,9 @@ impl AntiEntropy {
             return;
         }
         round.awaited_since = None;
-        round.peer_recovering = recovering.into_iter().collect();
+        partitions.iter().chain(&equal).for_each(|first| _ = round.omitted.remove(first));
+        round.peer_recovering.retain(|first| round.omitted.contains(first));
+        round.peer_recovering.extend(recovering);
         for first in equal.into_iter().filter(|_| head.epoch == view.ring.epoch) {
             if let Some(index) = core.shared_partition(from, &view, first) {
                 self.note_partition_caught_up(core, &view, index, class, from, head.epoch);

@@ -5,7 +5,7 @@
 //! pace the sites would differ for up to two seconds for each peer.
 //!
 //! All replicas of a zone then lack the same writes. So while the quick rounds last, only one of
-//! them pulls a slot across the link, and the others pull from that one (`nearest`). The rounds go
+//! them pulls a slot across the link, and the others pull from that one (`sources`). The rounds go
 //! on for as long as such pulls bring data.
 //!
 //! Invariant: the number of quick rounds after a cut is bounded, so a neighbour that cannot reach

@@ -28,21 +28,22 @@
 //!
 //! Invariant: there is at most one exchange for each slot, apart from those that a request waits
 //! for, and a bounded number at a time. An
-//! exchange is given up when it makes no progress. It lives in memory, and ends with the process
+//! exchange is put off when its peer is silent. It lives in memory, and ends with the process
 //! that began it.
 
 mod apply;
-mod bursts;
 mod compare;
 mod delete_log;
+mod downloads;
 mod healing;
-mod nearest;
 mod page;
+mod progress;
 mod pull;
 mod queue;
 mod sizes;
+mod sources;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,26 +57,19 @@ use super::replica_sets::classes::{classes, leading_slot};
 use crate::causality::DotSet;
 use crate::ring::{Epoch, MemberNumber, Ring, Slot, View};
 
-use bursts::BurstLimiter;
 use delete_log::{PeerClocks, TrimPass};
 use healing::Healing;
-use nearest::Detours;
 use page::Exchange;
 use queue::PullQueue;
+use sources::Detours;
 
-pub(super) use page::{push_values, send_page};
+pub(super) use page::{decline_page, push_values, send_page};
 pub(super) use sizes::position;
 
 /// How many rounds may serve replica set changes between two ordinary rounds.
 const TRANSITION_ROUNDS: u32 = 4;
-/// From this many request frames between two rounds, replica set changes slow down for the sake of
-/// clients.
-const SLOW_TRANSITION_FRAMES: u64 = 2_000;
-/// The factor by which their rounds are then further apart.
+/// The factor by which those rounds are further apart while requests wait, or pages are being pulled.
 const TRANSITION_SLOWDOWN: u32 = 4;
-/// From this many request frames between two rounds, pages are requested in small bursts. The
-/// threshold is low because a joining node gets few requests while its peers serve many.
-const BURST_LIMIT_FRAMES: u64 = 200;
 /// The rounds with each peer after which a node that has returned has caught up: two comparisons lead to
 /// a pull, and a third round leaves time for it.
 const CATCH_UP_ROUNDS: usize = 3;
@@ -93,11 +87,8 @@ pub(super) struct AntiEntropy {
     last_transition_peer: Option<MemberNumber>,
     /// The rounds for replica set changes since the last ordinary one.
     transition_rounds: u32,
-    /// The total count of request frames at the last round.
-    frames: u64,
-    /// How many request frames arrived between the last two rounds.
-    recent_frames: u64,
-    bursts: BurstLimiter,
+    /// Whether the next round was put off because of pulls.
+    has_slowed_rounds: bool,
     /// The ring that `shared` is made from.
     ring: Option<Arc<Ring>>,
     /// For each peer, the indexes of the partitions of which both nodes have a copy.
@@ -109,6 +100,13 @@ pub(super) struct AntiEntropy {
     in_flight: BTreeSet<Slot>,
     /// The pulls that requests wait for, which are not in `in_flight`.
     urgent: BTreeSet<(Slot, MemberNumber)>,
+    /// The exchanges whose next page has not been requested yet.
+    continued: VecDeque<u64>,
+    /// The exchanges that broke off after some pages.
+    interrupted: BTreeMap<Slot, Exchange>,
+    pub(super) downloads: downloads::Downloads,
+    /// When requests may go on, if a limit on the rate holds them back.
+    held_until: Option<Duration>,
     detours: Detours,
     healing: Healing,
     /// From this node's return until it has caught up: the rounds that have begun with nothing left to
@@ -149,6 +147,8 @@ struct Round {
     /// The first slots of the partitions in which the peer is recovering from lost data, by its
     /// last report.
     peer_recovering: BTreeSet<Slot>,
+    /// Those of the partitions that were left out of a round, and have not been reported on since.
+    omitted: BTreeSet<Slot>,
 }
 
 impl AntiEntropy {
@@ -158,11 +158,44 @@ impl AntiEntropy {
         self.next_round.filter(|_| !self.shared.is_empty() || has_outgoing)
     }
 
-    /// When the next pull may begin, if pulls wait only because they are paced.
-    pub(super) fn next_pull(&self, core: &Core) -> Option<Duration> {
-        // While pulls are in flight, the end of one starts the next, and no timer is needed.
-        let paced = || self.in_flight.is_empty().then(|| core.pacer.next_pull_at());
-        if self.queue.is_empty() { None } else { self.bursts.deferred_until().or_else(paced) }
+    /// When the next pull may begin, if pulls wait only for the time to pass.
+    pub(super) fn next_pull(&self) -> Option<Duration> {
+        self.held_until
+    }
+
+    fn slots_to_pull(&self) -> usize {
+        self.queue.len() + self.in_flight.len()
+    }
+
+    /// Whether slots of a partition are being pulled. Comparing it would tell little then, and on a slow link
+    /// the fingerprints would take as long as the pages.
+    fn is_pulling_partition(&self, core: &Core, ring: &Ring, index: usize) -> bool {
+        let first = ring.partitions[index].first;
+        // An earlier release is silent when it declines a page.
+        let in_flight =
+            self.in_flight.range(first..).next().copied().filter(|_| core.has_copying());
+        [self.queue.next_from(first), in_flight]
+            .into_iter()
+            .flatten()
+            .any(|slot| ring.partition_index(slot) == index)
+    }
+
+    /// Whether the last round with a peer has covered a slot, and so told whether the peer is recovering there.
+    fn was_compared(&self, core: &Core, slot: Slot, peer: MemberNumber) -> bool {
+        let round = self.rounds.get(&(peer, slot.shard(core.classes_with(peer))));
+        !round
+            .zip(core.view.as_ref())
+            .is_some_and(|(round, view)| round.omitted.contains(&view.ring.partition(slot).first))
+    }
+
+    /// Stops waiting for what a member has yet to send.
+    pub(super) fn on_lane_lost(&mut self, member: MemberNumber) {
+        self.rounds
+            .range_mut((member, 0)..=(member, u16::MAX))
+            .for_each(|(_, round)| round.awaited_since = None);
+        self.downloads.on_lane_lost(member);
+        // The member may come back with another disk.
+        self.folding.forget_reports_of(member);
     }
 
     /// Whether any slot is being pulled, or waits to be.
@@ -208,11 +241,6 @@ impl AntiEntropy {
         }
     }
 
-    /// Whether this shard has recently served enough requests that copying must spare them.
-    pub(super) fn is_under_load(&self) -> bool {
-        self.recent_frames >= BURST_LIMIT_FRAMES
-    }
-
     /// When a peer was last sent a message of a round that it has yet to answer.
     pub(super) fn awaited_since(&self, peer: MemberNumber) -> Option<Duration> {
         let rounds = self.rounds.range((peer, 0)..=(peer, u16::MAX));
@@ -248,7 +276,12 @@ impl AntiEntropy {
         }
         // The new ring may have taken slots from this node or from its peers.
         let keep = |slot, peer| view.takes(slot) && view.share(slot, peer);
-        self.queue.reorder(&view.ring.partitions, view.me, keep);
+        self.queue.reorder(
+            &view.ring.partitions,
+            view.me,
+            |at| view.ring.lacks_replica(at, |it| view.is_up(it)),
+            keep,
+        );
         self.rounds.retain(|(peer, _), _| self.shared.contains_key(peer));
         self.ring = Some(view.ring.clone());
     }
@@ -263,8 +296,8 @@ impl AntiEntropy {
     pub(super) fn take_due_round(&mut self, core: &mut Core, outgoing: &OutgoingSlots) -> bool {
         let due = self.next_round.is_some_and(|at| at <= core.now.elapsed);
         if due {
-            let frames = core.request_frames();
-            self.recent_frames = frames - std::mem::replace(&mut self.frames, frames);
+            let slots_left = core.slots_to_copy();
+            core.copying.meter.on_round(core.now.elapsed, slots_left);
             self.next_round = None;
             self.healing.on_round();
             self.count_catch_up_round(core);
@@ -321,6 +354,10 @@ fn next_after(last: Option<MemberNumber>, peers: &BTreeSet<MemberNumber>) -> Opt
 impl AntiEntropy {
     pub(super) fn on_view(&mut self, core: &mut Core, outgoing: &OutgoingSlots) {
         let Some(view) = core.view.clone() else { return };
+        if self.ring.as_ref().is_some_and(|before| before.copy_rate != view.ring.copy_rate) {
+            core.copying.rate.free_at = Duration::ZERO;
+            self.held_until = Some(core.now.elapsed);
+        }
         self.update_shared(&view);
         self.note_ended_cuts(&view);
         let has_healed = self.healing.on_view(&view, self.shared.keys().copied());
@@ -339,7 +376,8 @@ impl AntiEntropy {
             .view
             .as_ref()
             .is_some_and(|view| !outgoing.transition_peers(core, view).is_empty());
-        let interval = match (waits, self.recent_frames >= SLOW_TRANSITION_FRAMES) {
+        self.has_slowed_rounds = waits && self.is_pulling();
+        let interval = match (waits, self.has_slowed_rounds || core.load_shedder.is_busy()) {
             (true, false) => core.config.transition_interval,
             (true, true) => core.config.transition_interval * TRANSITION_SLOWDOWN,
             (false, _) => self.healing.interval(core.config.anti_entropy_interval),

@@ -27,6 +27,7 @@ use std::collections::BTreeMap;
 
 use super::AntiEntropy;
 use super::apply::{apply_page, drop_late_values, is_valid_page, shorten_page};
+use super::pull::{REQUEST_BYTES_MAX, note_staged, on_answer};
 use super::sizes::{DOT_BYTES, ENTRY_OVERHEAD, page_size, position, set_bytes};
 use crate::causality::{Dot, DotSet, Entry};
 use crate::key::Key;
@@ -38,13 +39,15 @@ use crate::shard::in_flight::loads::Values;
 use crate::shard::local_replica::written::as_written;
 use crate::shard::replies::Head;
 use crate::storage::{Position, ValuePointer};
-use crate::wire::{AntiEntropyPage, Decline, PageRequest, PeerMessage, Store, StoreReason};
+use crate::wire::{
+    AntiEntropyPage, CopyLimit, Decline, PageLimits, PageRequest, PeerMessage, Store, StoreReason,
+};
 
 /// A requester that lacks more deletes of members than fit into this many steps gets a full list.
 const DELETE_STEPS_MAX: usize = 4;
 
 /// The state of a slot that is being pulled from a peer.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(in crate::shard) struct Exchange {
     pub(in crate::shard) peer: MemberNumber,
     pub(in crate::shard) slot: Slot,
@@ -60,6 +63,75 @@ pub(in crate::shard) struct Exchange {
     pub(in crate::shard) had: Option<DotSet>,
     /// Whether a request waits for the exchange. No round has told whether its peer is recovering.
     pub(in crate::shard) is_urgent: bool,
+    /// The peer of the first page.
+    pub(super) first_source: MemberNumber,
+    /// Whether its end shows that the slot has caught up with that peer.
+    pub(super) is_proof: bool,
+    /// Whether that peer only shares the work of another, which is asked if this one has nothing.
+    pub(super) is_substitute: bool,
+    pub(super) may_change_source: bool,
+    pub(super) bytes_from_source: u64,
+    /// A part of the local clock that is cheap to send with each request.
+    pub(super) small_clock: Option<DotSet>,
+}
+
+impl Exchange {
+    pub(super) fn new(slot: Slot, peer: MemberNumber, nonce: u64) -> Self {
+        Exchange {
+            peer,
+            slot,
+            nonce,
+            after: None,
+            began: None,
+            epoch: None,
+            had: None,
+            is_urgent: false,
+            first_source: peer,
+            is_proof: true,
+            is_substitute: false,
+            may_change_source: false,
+            bytes_from_source: 0,
+            small_clock: None,
+        }
+    }
+
+    /// Leaves the rest to the first source, because another has failed. Returns `false` if it was the first.
+    pub(super) fn return_to_first_source(&mut self) -> bool {
+        self.may_change_source = false;
+        std::mem::replace(&mut self.peer, self.first_source) != self.first_source
+    }
+}
+
+/// How many times the usual maximum a page may have if it is fetched in pieces.
+const OFFERED_PAGE_FACTOR: u64 = 6;
+
+/// Where a page ends.
+#[derive(Clone, Copy)]
+struct PageSize {
+    bytes: u64,
+    /// How many members of collections, or keys of serial buckets, are looked at.
+    members: usize,
+}
+
+impl PageSize {
+    /// The size that the header of an `Ask` calls for.
+    fn of(core: &Core, head: Head) -> Self {
+        let members = core.config.members_per_step;
+        let most = core.config.page_bytes;
+        match PageLimits::of(head.token) {
+            None => PageSize { bytes: most, members },
+            Some(limits) if limits.page_bytes <= limits.frame_bytes => {
+                PageSize { bytes: most.min(limits.page_bytes.into()), members }
+            }
+            Some(limits) => {
+                let bytes = (OFFERED_PAGE_FACTOR * most).min(limits.page_bytes.into());
+                PageSize {
+                    bytes,
+                    members: members * (2 * bytes).div_ceil(REQUEST_BYTES_MAX) as usize,
+                }
+            }
+        }
+    }
 }
 
 /// The contents of the next page.
@@ -87,9 +159,15 @@ impl AntiEntropy {
         // A replica may also pull from a stray copy here, which the ring does not know of.
         let may =
             |view: &View| view.share(slot, from) || view.ring.replica_set(slot).contains(&from);
-        // Dropping the request is safe: the exchange times out, and a later round begins anew.
-        if !core.view.as_ref().is_some_and(may) || core.loads.len() >= core.config.loads_max {
-            return;
+        if !core.view.as_ref().is_some_and(may) {
+            return core.send(from, head, PeerMessage::Declined(Decline::NotMine));
+        }
+        // A page would repeat the deltas that are on their way.
+        if core.loads.len() >= core.config.loads_max
+            || !core.offers.has_room_for_page()
+            || core.offers.has_delta(from, slot)
+        {
+            return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
         }
         let clock = core.store.clock(slot).clone();
         let PageRequest { nonce, clock: theirs, after, began } = ask;
@@ -112,18 +190,33 @@ impl AntiEntropy {
             deletes = core.store.deletes_unknown_to(slot, &theirs).collect();
         }
         let full = mark.is_some();
-        let plan = plan_page(core, (slot, after.as_ref()), &theirs, deletes, full);
+        let plan = plan_page(
+            core,
+            (slot, after.as_ref()),
+            &theirs,
+            deletes,
+            full,
+            PageSize::of(core, head),
+        );
         core.metrics.full_pages += u64::from(full && !theirs.is_empty());
         // The entries before an oversized one go first, as a page. It is pushed when it is the next
         // one.
         if let (true, Some((key, values))) = (plan.entries.is_empty(), plan.too_large) {
+            core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
             return core.load(values, AfterRead::Push(PendingPush { to: from, slot, key }));
         }
         let (entries, deletes, upto) = (Vec::new(), plan.deletes, plan.upto);
         let page = AntiEntropyPage { nonce, clock, began, after, upto, entries, deletes, mark };
         // The page describes this moment, but its values may be read under a newer ring.
         let epoch = core.epoch();
-        let pending = PendingPage { to: from, head, epoch, page, entries: plan.entries };
+        let pending = PendingPage {
+            to: from,
+            head,
+            epoch,
+            retired: core.store.retired().count(),
+            page,
+            entries: plan.entries,
+        };
         core.load(plan.wanted, AfterRead::Page(pending));
     }
 
@@ -143,14 +236,17 @@ impl AntiEntropy {
         }
         let is_valid = is_valid_page(core, head.slot, &page);
         let bytes = page_size(&page);
-        // An invalid page used the network as well, so it counts for pacing.
-        core.pacer.record_pulled(core.now.elapsed, bytes);
-        // A neighbour often has nothing new. Its empty pages would let so many pulls from the other
-        // zone begin at once that they time out in the link's queue.
-        if self.detours.next_source(head.slot).is_none() {
-            self.note_page_size(bytes);
+        if !self.downloads.is_counted {
+            on_answer(core, head.request, bytes.all);
+            self.note_page_size(bytes.all);
+            if is_valid {
+                core.count_copied(bytes);
+            }
         }
-        core.metrics.bytes_copied += bytes;
+        if head.token == PageLimits::WAITED_FOR_DISK {
+            core.copying.meter.on_limit(CopyLimit::SourceDisk, core.now.elapsed);
+        }
+        let is_new = !page.clock.is_within(core.store.clock(head.slot));
         let mut has_range = false;
         if is_valid {
             if let Some(had) = asked.as_ref().and_then(|exchange| exchange.had.as_ref()) {
@@ -158,6 +254,7 @@ impl AntiEntropy {
             }
             shorten_page(core, head.slot, &mut page);
             has_range = apply_page(core, head.slot, &page);
+            note_staged(core, bytes.all);
             core.metrics.pages += 1;
             if !page.entries.is_empty() {
                 self.healing.on_data();
@@ -167,24 +264,30 @@ impl AntiEntropy {
         // The exchange adopts the clock of its first page, so that page's epoch decides whether it
         // came after a fence.
         let epoch = *exchange.epoch.get_or_insert(head.epoch);
+        if exchange.is_substitute && is_valid && is_new && !page.entries.is_empty() {
+            self.detours.cancel(head.slot);
+        }
+        if !is_valid && exchange.return_to_first_source() {
+            return self.continue_exchange(core, head.request, exchange);
+        }
         match page.upto {
             Some(upto) if is_valid => {
+                exchange.bytes_from_source += bytes.all;
                 exchange.after = Some(upto);
                 exchange.began = Some(page.began);
                 // A range context stops late values by itself.
                 if page.mark.is_some() && !has_range || exchange.had.is_some() {
                     exchange.had = Some(core.store.clock(head.slot).clone());
                 }
-                self.request_next_page(core, head.request, exchange);
+                self.continue_exchange(core, head.request, exchange);
             }
             Some(_) | None => {
                 core.metrics.slots_synced += u64::from(is_valid);
-                // A neighbour that was asked without a round has not said whether it is recovering.
                 if is_valid
-                    && !exchange.is_urgent
-                    && self.detours.next_source(exchange.slot).is_none()
+                    && exchange.is_proof
+                    && self.was_compared(core, exchange.slot, exchange.first_source)
                 {
-                    self.note_caught_up(core, exchange.slot, exchange.peer, epoch);
+                    self.note_caught_up(core, exchange.slot, exchange.first_source, epoch);
                 }
                 self.end_exchange(core, head.request, &exchange);
             }
@@ -221,6 +324,7 @@ fn plan_page(
     theirs: &DotSet,
     lacked_deletes: Vec<(Dot, Key)>,
     full: bool,
+    most: PageSize,
 ) -> PagePlan {
     let (mut entries, mut deletes, mut wanted) = (Vec::new(), Vec::new(), Vec::new());
     let (mut more, mut too_large, mut used) = (false, None, 0);
@@ -232,7 +336,7 @@ fn plan_page(
         // little time.
         if key.is_subkey() || key.is_in_one_slot() {
             subkeys += 1;
-            if subkeys > core.config.members_per_step {
+            if subkeys > most.members {
                 return PagePlan { entries, deletes, wanted, upto: passed, too_large };
             }
         }
@@ -261,7 +365,7 @@ fn plan_page(
         let keys = key.as_bytes().len() * (1 + deleted.len());
         let size = ENTRY_OVERHEAD + keys as u64 + dots + set_bytes(entry.residual()) + bytes;
         // A page has at least one entry, so that the exchange makes progress.
-        if used + size > core.config.page_bytes && !entries.is_empty() {
+        if used + size > most.bytes && !entries.is_empty() {
             more = true;
             break;
         }
@@ -343,35 +447,45 @@ fn changed_subkeys(core: &Core, slot: Slot, theirs: &DotSet) -> Option<Vec<Key>>
     Some(keys)
 }
 
-/// Sends a page whose values were read. `whole` is false if some of them could not be read.
+/// Sends or offers a page whose values were read. `has_waited` says whether they came from the disk.
 pub(in crate::shard) fn send_page(
     core: &mut Core,
     pending: PendingPage,
     mut values: Values,
-    whole: bool,
+    has_waited: bool,
 ) {
-    let PendingPage { to, head, epoch, mut page, entries } = pending;
-    if epoch != core.epoch() {
-        // The frame would name the new ring, but the page is from before this node knew it. A new
-        // replica would count it as pulled after the fence.
+    let PendingPage { to, head, epoch, retired, mut page, entries } = pending;
+    if !core.is_page_current(head.slot, epoch, retired) {
         return core.send(to, head, PeerMessage::Declined(Decline::OtherRing));
-    }
-    if !whole {
-        // A page without a value that the requester lacks would say that the value is gone. So no
-        // page is sent, and the readable values are pushed instead of waiting for the repair.
-        for (key, entry) in entries {
-            if entry.dots().any(|dot| !values.contains_key(&dot)) {
-                core.report_corrupt(head.slot, &key);
-            }
-            let readable = entry.dots().filter_map(|dot| values.remove_entry(&dot)).collect();
-            push_values(core, PendingPush { to, slot: head.slot, key }, readable);
-        }
-        return;
     }
     let filled =
         entries.into_iter().map(|(key, entry)| (key, entry.map(|dot, _| values.remove(&dot))));
     page.entries = filled.collect();
-    core.send(to, head, PeerMessage::Page(page));
+    let limits = PageLimits::of(head.token).filter(|_| core.has_copying());
+    let head =
+        Head { token: if has_waited { PageLimits::WAITED_FOR_DISK } else { Token(0) }, ..head };
+
+    let most = limits
+        .map_or(u64::MAX, |it| u64::from(it.frame_bytes).min(core.config.whole_page_bytes_max));
+    if page_size(&page).all > most {
+        core.offer_page(to, head, page);
+    } else {
+        core.send(to, head, PeerMessage::Page(page));
+    }
+}
+
+/// Declines a page of which only some values could be read. Without one that the requester lacks, it would
+/// say that the value is gone. The readable ones are pushed instead of waiting for the repair.
+pub(in crate::shard) fn decline_page(core: &mut Core, pending: PendingPage, mut values: Values) {
+    let PendingPage { to, head, entries, .. } = pending;
+    for (key, entry) in entries {
+        if entry.dots().any(|dot| !values.contains_key(&dot)) {
+            core.report_corrupt(head.slot, &key);
+        }
+        let readable = entry.dots().filter_map(|dot| values.remove_entry(&dot)).collect();
+        push_values(core, PendingPush { to, slot: head.slot, key }, readable);
+    }
+    core.send(to, head, PeerMessage::Declined(Decline::Damaged));
 }
 
 /// Sends values that no page can carry, one by one, as their original deltas.
@@ -389,6 +503,6 @@ pub(in crate::shard) fn push_values(core: &mut Core, pending: PendingPush, value
             local: false,
         };
         let id = core.ids.draw();
-        core.send(to, Head::key(token, id), PeerMessage::Store(store));
+        core.send_in_background(to, Head::key(token, id), store);
     }
 }

@@ -1,24 +1,49 @@
-//! Pulls the queued slots from peers: a few at a time, each page by page, as fast as pacing allows.
+//! Pulls the queued slots from peers, page by page, as fast as the limits of `flow_control` allow.
 //!
-//! Invariant: there is at most one exchange for each slot. Not here: what a page contains (`page`).
+//! What has begun goes first: pieces of offered frames, then further pages, then new slots. The size
+//! of a page follows the window, so a slow link or disk gets small pages.
+//!
+//! Invariant: there is at most one exchange for each slot, apart from urgent ones. Not here: what a
+//! page contains (`page`), and which replica is asked (`sources`).
+
+use std::time::Duration;
 
 use rand::RngExt;
 
 use super::AntiEntropy;
 use super::page::Exchange;
+use super::queue::Urgency;
+use super::sizes::set_bytes;
 use crate::ring::{MemberNumber, Slot};
 use crate::shard::core::Core;
 use crate::shard::get::Gets;
+use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::replies::Head;
-use crate::wire::{PageRequest, PeerMessage};
+use crate::wire::{CopyLimit, PageLimits, PageRequest, PeerMessage, StuckCause};
 
-/// The most slots with small pages that are pulled in the place of one slot with full pages.
-const MAX_CONCURRENCY_FACTOR: u64 = 16;
-/// The limit on that factor while the driver is busy. Pages arrive together, and requests wait
-/// until all of them are applied.
-const BUSY_CONCURRENCY_FACTOR: usize = 4;
-/// The most pulls at a time that requests wait for.
+/// A window is filled with about this many requests, so that sources, link and receiver work at once.
+pub(super) const REQUESTS_PER_WINDOW: usize = 4;
+
+/// The bounds on what one request asks for. Clients wait while a page is put together or applied.
+const REQUEST_BYTES_MIN: u64 = 2 << 10;
+pub(super) const REQUEST_BYTES_MAX: u64 = 256 << 10;
+
+/// What a page is charged besides its contents.
+const PAGE_OVERHEAD: u64 = 256;
+
+/// The pages of a slot are requested one after the other. So the last slots get pages of this many
+/// windows from a distant peer, which keeps the link busy most of the time.
+const WINDOWS_PER_DISTANT_PAGE: u64 = 16;
+
+/// The most bytes of large pages that sources should have to keep for this shard.
+const OFFERED_BYTES_MAX: u64 = 32 << 20;
+
+/// Only the first request of an exchange carries a clock that is larger than this.
+const REPEATED_CLOCK_BYTES_MAX: u64 = 2 << 10;
+
+/// The most pulls at a time that requests wait for, and the size of their pages.
 const URGENT_PULLS_MAX: usize = 64;
+const URGENT_LIMITS: PageLimits = PageLimits { page_bytes: 128 << 10, frame_bytes: 256 << 10 };
 
 impl AntiEntropy {
     /// Empties a slot, which must then catch up as if it had never been here.
@@ -53,6 +78,7 @@ impl AntiEntropy {
         core: &mut Core,
         about: impl Fn(Slot) -> bool,
     ) {
+        self.interrupted.retain(|slot, _| !about(*slot));
         for id in self.exchanges.ids(|exchange| about(exchange.slot)) {
             if let Some(exchange) = self.exchanges.take(id) {
                 // Another pull would begin at once, with the clock that is about to be dropped.
@@ -69,72 +95,94 @@ impl AntiEntropy {
         }
     }
 
-    /// How many slots are pulled at a time: `full` if pages are full, and more if they are small.
-    /// After a short outage nearly all slots lack a few writes, and each would otherwise wait for
-    /// the round trips of those before it.
-    fn concurrency(&self, full: usize, page_bytes: u64) -> usize {
-        let little = page_bytes / self.average_page_bytes.unwrap_or(page_bytes).max(1);
-        full * little.clamp(1, MAX_CONCURRENCY_FACTOR) as usize
-    }
-
     /// Adds a page to the moving average of page sizes.
     pub(super) fn note_page_size(&mut self, bytes: u64) {
         self.average_page_bytes =
             Some(self.average_page_bytes.map_or(bytes, |average| (average * 7 + bytes) / 8));
     }
 
-    /// Begins exchanges for queued slots, as far as the limits on concurrency and pace allow.
+    /// Sends as many requests as the limits allow.
     pub(in crate::shard) fn pull_more(&mut self, core: &mut Core) {
-        let mut at_once = self.concurrency(core.config.asks_max, core.config.page_bytes);
-        if core.load_shedder.is_busy() {
-            at_once = at_once.min(core.config.asks_max * BUSY_CONCURRENCY_FACTOR);
+        self.held_until = None;
+        loop {
+            let may_begin = !self.queue.is_empty()
+                && self.in_flight.len() < core.config.asks_max
+                && self.in_flight.len() as u64 * self.average_page_bytes.unwrap_or(0)
+                    < OFFERED_BYTES_MAX;
+            let has_work =
+                may_begin || !self.continued.is_empty() || self.downloads.has_unrequested();
+            if !has_work || !self.may_request(core) {
+                return;
+            }
+            if self.downloads.has_unrequested() {
+                self.request_piece(core, request_bytes(core, REQUESTS_PER_WINDOW) as u32);
+            } else if self.yields_to_hints(core) && core.copying.window.requests() > 0 {
+                return;
+            } else if let Some(id) = self.continued.pop_front() {
+                if let Some(mut exchange) = self.exchanges.take(id) {
+                    self.change_source(core, &mut exchange);
+                    self.request_page(core, id, exchange);
+                }
+            } else {
+                self.begin_exchange(core);
+            }
         }
-        self.bursts.refill(core.now.elapsed);
-        while self.in_flight.len() < at_once
-            && let Some(next) = self.queue.first()
-        {
-            // A round after the pause finds the slot again.
-            if core.is_copy_paused(next) {
-                self.queue.pop();
-                self.detours.cancel(next);
-                continue;
-            }
-            // Pages are charged when they arrive, so those in flight are estimated.
-            let bytes_in_flight =
-                self.in_flight.len() as u64 * self.average_page_bytes.unwrap_or(0);
-            if !core.pacer.may_pull(core.now.elapsed, bytes_in_flight) {
-                return;
-            }
-            let page = self.average_page_bytes.unwrap_or(core.config.page_bytes);
-            // Bursts only protect clients. A node with few requests pulls without them.
-            if self.is_under_load() && !self.bursts.try_take(page, core.is_incoming(next)) {
-                return;
-            }
-            let Some((slot, peer)) = self.queue.pop() else { return };
-            let up = core.view.as_ref().is_some_and(|view| view.is_up(peer));
-            // The slot leaves the queue. A later round finds the difference again.
-            if !up || !core.can_accept_pages() {
-                continue;
-            }
-            self.in_flight.insert(slot);
-            let peer = self.detours.source(core, slot, peer, self.healing.is_active());
-            // Random, so that a page for an earlier process cannot match this exchange.
-            let nonce = core.rng.random();
-            let exchange = Exchange {
-                peer,
-                slot,
-                nonce,
-                after: None,
-                began: None,
-                epoch: None,
-                had: None,
-                is_urgent: false,
+    }
+
+    /// Whether a further request may be sent now. If only time stands in the way, a timer is set.
+    fn may_request(&mut self, core: &mut Core) -> bool {
+        let now = core.now.elapsed;
+        let flow = &mut core.copying;
+        let limit = if flow.rate.free_at > now {
+            self.held_until = Some(flow.rate.free_at);
+            CopyLimit::Setting
+        } else if let Some(until) = core.pacer.holds_copy_until(now) {
+            self.held_until = Some(until);
+            CopyLimit::Clients
+        } else if flow.disk.is_full() {
+            CopyLimit::Disk
+        } else {
+            return flow.window.has_room();
+        };
+        flow.meter.on_limit(limit, self.held_until.unwrap_or(now));
+        false
+    }
+
+    /// Whether hints are probably bringing the same writes, so that pulls go on only at a crawl.
+    fn yields_to_hints(&self, core: &Core) -> bool {
+        let next = self.queue.first().or(self.in_flight.first().copied());
+        core.copying.receives_hints(core.now.elapsed)
+            && next.is_some_and(|slot| {
+                self.queue.urgency(slot) == Urgency::Repair && !core.is_recovering_slot(slot)
+            })
+    }
+
+    /// Takes the next slot from the queue. If it cannot be pulled now, a later round finds it again.
+    fn begin_exchange(&mut self, core: &mut Core) {
+        let Some((slot, peer)) = self.queue.pop() else { return };
+        if core.is_copy_paused(slot) || !core.is_up(peer) || !core.can_accept_pages() {
+            return self.detours.cancel(slot);
+        }
+        self.in_flight.insert(slot);
+        core.copying.window.gives_way = self.queue.gives_way(slot);
+        // The nonce is random, so that a page for an earlier process cannot match this exchange.
+        let mut exchange = Exchange::new(slot, peer, core.rng.random());
+        self.choose_source(core, &mut exchange);
+        if let Some(earlier) = self.interrupted.remove(&slot).filter(|it| {
+            it.began.as_ref().is_some_and(|began| !began.is_within(core.store.clock(slot)))
+        }) {
+            // It will end with the clock of that time, which may be too old to count for a step.
+            exchange = Exchange {
+                after: earlier.after,
+                began: earlier.began,
+                had: earlier.had,
+                is_proof: false,
+                ..exchange
             };
-            let id = core.ids.draw();
-            let wake = core.now.elapsed + core.config.ask_timeout;
-            request_page(core, id, &exchange);
-            self.exchanges.insert(id, wake, 0, exchange);
         }
+        let id = core.ids.draw();
+        self.exchanges.begin(id, core.now.elapsed, 0);
+        self.request_page(core, id, exchange);
     }
 
     /// Pulls a slot for a request that waits for it: at once, beside any other exchange, and
@@ -144,96 +192,214 @@ impl AntiEntropy {
             && core.can_accept_pages()
             && self.urgent.insert((slot, peer))
         {
-            let (id, nonce) = (core.ids.draw(), core.rng.random());
+            let id = core.ids.draw();
             let exchange = Exchange {
-                peer,
-                slot,
-                nonce,
-                after: None,
-                began: None,
-                epoch: None,
-                had: None,
                 is_urgent: true,
+                is_proof: false,
+                ..Exchange::new(slot, peer, core.rng.random())
             };
-            request_page(core, id, &exchange);
+            self.exchanges.begin(id, core.now.elapsed, 0);
+            self.request_page(core, id, exchange);
             // A lost message must not cost the request all of its time.
-            self.exchanges.insert(
-                id,
-                core.now.elapsed + core.config.ask_timeout / core.config.hedge_divisor,
-                0,
-                exchange,
-            );
+            self.exchanges
+                .rearm(id, core.now.elapsed + core.config.ask_timeout / core.config.hedge_divisor);
         }
     }
 
-    /// Requests the next page of an exchange, and restarts its timeout.
-    pub(in crate::shard) fn request_next_page(
-        &mut self,
-        core: &mut Core,
-        id: u64,
-        exchange: Exchange,
-    ) {
-        request_page(core, id, &exchange);
+    /// Requests the next page of an exchange as soon as the limits allow.
+    pub(super) fn continue_exchange(&mut self, core: &mut Core, id: u64, exchange: Exchange) {
+        if exchange.is_urgent {
+            return self.request_page(core, id, exchange);
+        }
+        if core.is_copy_paused(exchange.slot) {
+            return self.interrupt(core, id, exchange);
+        }
+        self.exchanges.rearm(id, core.now.elapsed + core.config.ask_timeout);
+        self.exchanges.restore(id, exchange);
+        self.continued.push_back(id);
+        self.pull_more(core);
+    }
+
+    fn request_page(&mut self, core: &mut Core, id: u64, mut exchange: Exchange) {
+        // With the current clock a page omits the writes that have arrived meanwhile. But the earlier
+        // pages of a large slot fill it with gaps, which say nothing about the keys that remain.
+        let own = core.store.clock(exchange.slot);
+        let is_small = set_bytes(own) <= REPEATED_CLOCK_BYTES_MAX;
+        let clock = exchange.small_clock.as_ref().filter(|_| !is_small).unwrap_or(own).clone();
+        if is_small || exchange.small_clock.is_none() {
+            // A few thousand gaps are cheaper to repeat than the values between them.
+            let is_bearable = set_bytes(own) <= 64 * REPEATED_CLOCK_BYTES_MAX;
+            exchange.small_clock = Some(if is_bearable { own.clone() } else { own.bases() });
+        }
+        let limits = if exchange.is_urgent {
+            URGENT_LIMITS
+        } else {
+            self.charge_page(core, id, exchange.peer)
+        };
+        let ask = PageRequest {
+            nonce: exchange.nonce,
+            clock,
+            after: exchange.after.clone(),
+            began: exchange.began.clone(),
+        };
+        core.metrics.asks += 1;
+        core.send(
+            exchange.peer,
+            Head { token: limits.token(), ..Head::slot(exchange.slot, id) },
+            PeerMessage::Ask(ask),
+        );
         self.exchanges.rearm(id, core.now.elapsed + core.config.ask_timeout);
         self.exchanges.restore(id, exchange);
     }
 
-    /// Ends an exchange that is complete, or that is given up until another round.
-    pub(in crate::shard) fn end_exchange(&mut self, core: &mut Core, id: u64, exchange: &Exchange) {
+    /// Chooses the size of a page, and takes what it will probably need from the window.
+    fn charge_page(&self, core: &mut Core, id: u64, peer: MemberNumber) -> PageLimits {
+        let slots = self.slots_to_pull().clamp(1, REQUESTS_PER_WINDOW);
+        let is_crawling = self.yields_to_hints(core);
+        let share = if is_crawling { REQUEST_BYTES_MIN } else { request_bytes(core, slots) };
+        // After a short outage most slots lack little, so many are requested at once. They must not
+        // flood the link if that suddenly changes.
+        let expected = self.average_page_bytes.unwrap_or(share);
+        let bytes = share.min(REQUEST_BYTES_MIN + 4 * expected);
+        // Earlier releases ignore the limits.
+        on_request(
+            core,
+            id,
+            peer,
+            PAGE_OVERHEAD + if core.has_copying() { expected.min(bytes) } else { expected },
+        );
+        let window = &core.copying.window;
+        let is_distant = slots < REQUESTS_PER_WINDOW
+            && window.is_distant(peer)
+            && core.has_copying()
+            && !is_crawling;
+        let page_bytes = if is_distant { WINDOWS_PER_DISTANT_PAGE * window.size() } else { bytes };
+        PageLimits { page_bytes: page_bytes as u32, frame_bytes: 2 * bytes as u32 }
+    }
+
+    /// Ends an exchange that is complete, or that cannot be continued.
+    pub(super) fn end_exchange(&mut self, core: &mut Core, id: u64, exchange: &Exchange) {
         self.exchanges.remove(id);
         if exchange.is_urgent {
             self.urgent.remove(&(exchange.slot, exchange.peer));
             return;
         }
+        let refund = core.copying.window.cancel(id).unwrap_or(0);
+        core.charge_copy_rate(-(refund as i64));
         self.in_flight.remove(&exchange.slot);
         let is_taken = core.view.as_ref().is_some_and(|view| view.takes(exchange.slot));
         if let Some(peer) = self.detours.next_source(exchange.slot).filter(|_| is_taken) {
             self.pull_from(exchange.slot, peer);
         }
         self.pull_more(core);
+        if !self.is_pulling() && std::mem::take(&mut self.has_slowed_rounds) {
+            self.schedule_soon(core);
+        }
     }
 
-    /// Ends an exchange if its peer is the member whose connection broke.
+    /// Ends an exchange so that the slot's next one goes on where it has stopped.
+    fn interrupt(&mut self, core: &mut Core, id: u64, exchange: Exchange) {
+        if exchange.after.is_some() && !exchange.is_urgent {
+            self.interrupted.insert(exchange.slot, exchange.clone());
+        }
+        self.end_exchange(core, id, &exchange);
+    }
+
+    /// Interrupts an exchange if its peer is the member that will not answer.
     pub(in crate::shard) fn exchange_lost(
         &mut self,
         core: &mut Core,
         id: u64,
-        exchange: Exchange,
+        mut exchange: Exchange,
         from: MemberNumber,
     ) {
-        if exchange.peer == from {
-            self.end_exchange(core, id, &exchange);
-        } else {
-            self.exchanges.restore(id, exchange);
+        if exchange.peer != from {
+            return self.exchanges.restore(id, exchange);
         }
+        note_failure(core, StuckCause::Broken(from));
+        if !core.has_copying() {
+            // The full pages of an earlier release may have been too much for the link.
+            self.average_page_bytes.get_or_insert(core.config.page_bytes);
+        }
+        self.continued.retain(|other| *other != id);
+        if exchange.return_to_first_source() {
+            core.copying.window.cancel(id);
+            return self.continue_exchange(core, id, exchange);
+        }
+        self.interrupt(core, id, exchange);
+    }
+
+    /// Notes why a source has declined, if the request with this ID was for a page.
+    pub(in crate::shard) fn on_damaged(&self, core: &mut Core, id: u64, from: MemberNumber) {
+        if self.exchanges.has(id) {
+            note_failure(core, StuckCause::Unreadable(from));
+        }
+    }
+
+    pub(in crate::shard) fn on_exchange_timer(
+        &mut self,
+        core: &mut Core,
+        id: u64,
+        exchange: Exchange,
+    ) {
+        let waits_here = self.continued.contains(&id) || self.downloads.has_page_of(id);
+        let later = if waits_here {
+            Some(core.now.elapsed + core.config.ask_timeout)
+        } else {
+            later_deadline(core, id)
+        };
+        if let Some(deadline) = later {
+            self.exchanges.rearm(id, deadline);
+            return self.exchanges.restore(id, exchange);
+        }
+        let peer = exchange.peer;
+        core.copying.window.on_timeout(id);
+        note_failure(core, StuckCause::Silent(peer));
+        self.exchange_lost(core, id, exchange, peer);
+    }
+
+    /// Handles the fsync that [`note_staged`] has requested.
+    pub(in crate::shard) fn on_copies_durable(&mut self, core: &mut Core) {
+        core.copying.disk.on_fsync(core.now.elapsed);
+        note_staged(core, 0);
+        self.pull_more(core);
     }
 }
 
-pub(super) fn request_page(core: &mut Core, id: u64, exchange: &Exchange) {
-    let ask = PageRequest {
-        nonce: exchange.nonce,
-        // The current clock is sent each time, so that the page omits writes that arrived
-        // meanwhile.
-        clock: core.store.clock(exchange.slot).clone(),
-        after: exchange.after.clone(),
-        began: exchange.began.clone(),
-    };
-    core.metrics.asks += 1;
-    core.send(exchange.peer, Head::slot(exchange.slot, id), PeerMessage::Ask(ask));
+/// How many bytes each of this many requests may ask for.
+fn request_bytes(core: &Core, requests: usize) -> u64 {
+    let window = core.copying.window.size().min(core.copy_rate().unwrap_or(u64::MAX));
+    (window / requests as u64).clamp(REQUEST_BYTES_MIN, REQUEST_BYTES_MAX)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// Charges a request with the bytes that it will probably bring.
+pub(super) fn on_request(core: &mut Core, id: u64, peer: MemberNumber, bytes: u64) {
+    core.copying.window.on_sent(core.now.elapsed, id, peer, bytes);
+    core.charge_copy_rate(bytes as i64);
+}
 
-    #[test]
-    fn slots_that_bring_little_are_copied_side_by_side() {
-        let mut anti_entropy = AntiEntropy::default();
-        let mut at_once = |page| {
-            (0..99).for_each(|_| anti_entropy.note_page_size(page));
-            anti_entropy.concurrency(8, 1 << 20)
-        };
-        assert_eq!([2 << 20, 300, 1 << 18].map(&mut at_once), [8, 128, 32]);
-        assert_eq!(AntiEntropy::default().concurrency(8, 1 << 20), 8, "nothing is known yet");
+/// Corrects that charge by the bytes that it has brought.
+pub(super) fn on_answer(core: &mut Core, id: u64, bytes: u64) {
+    if let Some(charged) = core.copying.window.on_answer(core.now.elapsed, id) {
+        core.charge_copy_rate(bytes as i64 - charged as i64);
+    }
+}
+
+/// The new deadline of a request whose timer has fired, if its peer is only slow.
+pub(super) fn later_deadline(core: &Core, id: u64) -> Option<Duration> {
+    core.copying
+        .window
+        .deadline(id, core.config.ask_timeout, core.config.slow_peer_factor)
+        .filter(|at| *at > core.now.elapsed)
+}
+
+pub(super) fn note_failure(core: &mut Core, cause: StuckCause) {
+    core.copying.meter.failure = core.copying.meter.failure.max(Some(cause));
+}
+
+/// Notes copied bytes that are in the log, and requests an fsync when there are enough.
+pub(super) fn note_staged(core: &mut Core, bytes: u64) {
+    if core.copying.disk.add(core.now.elapsed, bytes) {
+        core.when_synced(AfterFsync::Copied);
     }
 }

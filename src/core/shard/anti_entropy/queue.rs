@@ -12,19 +12,27 @@ use crate::ring::{Change, MemberNumber, Partition, Slot};
 
 /// How soon a slot is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Urgency {
+pub(super) enum Urgency {
     /// The replica set has changed, and tolerates fewer failures until this node has pulled.
     Settle,
     /// This node is a replica, and has missed writes.
     Repair,
+    /// This node is not a replica yet, and will take the place of one that is missing.
+    Restore,
     /// This node is not a replica yet, so no request depends on its copy.
     Prepare,
 }
 
 impl Urgency {
-    fn of(partition: &Partition, me: MemberNumber) -> Self {
+    fn of(partition: &Partition, me: MemberNumber, lacks_replica: bool) -> Self {
         match &partition.change {
-            Some(Change::Prepare { incoming, .. }) if *incoming == me => Urgency::Prepare,
+            Some(Change::Prepare { incoming, .. }) if *incoming == me => {
+                if lacks_replica {
+                    Urgency::Restore
+                } else {
+                    Urgency::Prepare
+                }
+            }
             Some(Change::Settle { .. } | Change::Cover { .. })
                 if partition.settling().is_none_or(|(incoming, _)| incoming == me) =>
             {
@@ -44,6 +52,8 @@ pub(super) struct PullQueue {
     urgencies: BTreeMap<Slot, Urgency>,
     peers: BTreeMap<Slot, MemberNumber>,
     order: BTreeSet<(Urgency, Slot)>,
+    /// Whether any member is restoring a replica.
+    is_any_restored: bool,
 }
 
 impl PullQueue {
@@ -52,20 +62,40 @@ impl PullQueue {
         &mut self,
         partitions: &[Partition],
         me: MemberNumber,
+        lacks_replica: impl Fn(&Partition) -> bool,
         keep: impl Fn(Slot, MemberNumber) -> bool,
     ) {
-        self.urgencies = partitions.iter().map(|at| (at.first, Urgency::of(at, me))).collect();
+        self.is_any_restored =
+            partitions.iter().any(|at| at.incoming().is_some() && lacks_replica(at));
+        self.urgencies = partitions
+            .iter()
+            .map(|at| (at.first, Urgency::of(at, me, lacks_replica(at))))
+            .collect();
         self.peers.retain(|slot, peer| keep(*slot, *peer));
         self.order = self.peers.keys().map(|slot| (self.urgency(*slot), *slot)).collect();
     }
 
-    fn urgency(&self, slot: Slot) -> Urgency {
+    pub(super) fn urgency(&self, slot: Slot) -> Urgency {
         self.urgencies.range(..=slot).next_back().map_or(Urgency::Repair, |(_, urgency)| *urgency)
     }
 
     /// Whether this node copies a slot in order to become its replica.
     pub(super) fn is_prepared(&self, slot: Slot) -> bool {
-        self.urgency(slot) == Urgency::Prepare
+        self.urgency(slot) >= Urgency::Restore
+    }
+
+    /// Whether the copy of a slot should leave its sources to members that restore a replica.
+    pub(super) fn gives_way(&self, slot: Slot) -> bool {
+        self.is_any_restored && self.urgency(slot) == Urgency::Prepare
+    }
+
+    /// The first queued slot from this one on.
+    pub(super) fn next_from(&self, first: Slot) -> Option<Slot> {
+        self.peers.range(first..).next().map(|(slot, _)| *slot)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.peers.len()
     }
 
     /// Queues a slot, unless it is queued already.
@@ -109,17 +139,21 @@ mod tests {
         let partition =
             |first, change| Partition { change, ..Partition::settled(slot(first), vec![peer]) };
         let prepare = || Some(Change::Prepare { incoming: me, outgoing: None });
-        let mut partitions =
-            [partition(0, prepare()), partition(10, None), partition(20, prepare())];
+        let mut partitions = [
+            partition(0, prepare()),
+            partition(10, None),
+            partition(20, prepare()),
+            partition(30, prepare()),
+        ];
         let mut queue = PullQueue::default();
-        queue.reorder(&partitions, me, |_, _| true);
-        [21, 2, 11, 1, 20, 3, 11].into_iter().for_each(|number| queue.push(slot(number), peer));
+        queue.reorder(&partitions, me, |_| false, |_, _| true);
+        [21, 2, 11, 1, 20, 3, 30, 11].into_iter().for_each(|number| queue.push(slot(number), peer));
         assert_eq!(queue.first(), Some(slot(11)));
 
         partitions[2].change = Some(Change::Settle { incoming: me, before: vec![vec![peer]] });
-        queue.reorder(&partitions, me, |kept, _| kept != slot(3));
+        queue.reorder(&partitions, me, |at| at.first == slot(30), |kept, _| kept != slot(3));
         let order = Vec::from_iter(std::iter::from_fn(|| queue.pop()).map(|(at, _)| at.number()));
-        assert_eq!(order, [20, 21, 11, 1, 2]);
+        assert_eq!(order, [20, 21, 11, 30, 1, 2]);
         assert!(queue.is_empty());
     }
 }

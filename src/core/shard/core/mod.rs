@@ -12,6 +12,7 @@ pub(super) mod entry_counts;
 pub(super) mod hybrid_clock;
 pub(super) mod journal;
 pub(super) mod notifications;
+pub(super) mod offers;
 pub(super) mod orders;
 pub(super) mod recent_dots;
 pub(super) mod recent_writes;
@@ -47,6 +48,7 @@ use super::metrics::Metrics;
 use crate::causality::{Dot, Renewal};
 use crate::key::Key;
 use crate::ring::{Feature, MemberNumber, Slot, View};
+use crate::shard::flow_control::copy_flow::{CopiedBytes, CopyFlow};
 use crate::storage::{Counters, Store, ValuePointer};
 use crate::types::Subkey;
 use crate::wire::ScriptEngine;
@@ -122,6 +124,8 @@ pub(super) struct Core {
     pub(super) scripts: Option<Arc<dyn ScriptEngine>>,
     pub(super) script_share: script_share::ScriptShare,
     pub(super) pacer: Pacer,
+    pub(super) copying: CopyFlow,
+    pub(super) offers: offers::Offers,
     pub(super) load_shedder: LoadShedder,
     pub(super) rejection: RejectionCache,
     pub(super) slow_peers: SlowPeers,
@@ -202,6 +206,8 @@ impl Core {
             scripts: None,
             script_share: script_share::ScriptShare::default(),
             pacer: Pacer::new(config.copy_rate_min, config.copy_rate_max),
+            copying: CopyFlow::new(config.shards),
+            offers: offers::Offers::default(),
             load_shedder: LoadShedder::default(),
             rejection: RejectionCache::default(),
             slow_peers: SlowPeers::default(),
@@ -257,7 +263,10 @@ impl Core {
 
     /// Reads values from the store, and queues `then` when all reads have finished.
     pub(super) fn load(&mut self, wanted: Vec<(Dot, ValuePointer)>, then: AfterRead) {
-        let load = self.loads.begin(&mut self.store, wanted, then);
+        let load = match then.is_background() {
+            true => self.loads.begin_in_background(&mut self.store, wanted, then),
+            false => self.loads.begin(&mut self.store, wanted, then),
+        };
         self.ready.extend(load.map(Ready::Loaded));
     }
 
@@ -281,8 +290,23 @@ impl Core {
         }
     }
 
-    /// How many frames of reads and writes were handled.
-    pub(super) fn request_frames(&self) -> u64 {
-        self.metrics.fast + self.metrics.slow
+    /// This shard's part of the cluster's copy rate, in bytes per second, if there is a limit.
+    pub(super) fn copy_rate(&self) -> Option<u64> {
+        self.view.as_ref()?.ring.copy_rate.map(|rate| (rate / u64::from(self.config.shards)).max(1))
+    }
+
+    /// Charges bytes to the cluster's copy rate, or refunds them.
+    pub(super) fn charge_copy_rate(&mut self, bytes: i64) {
+        let rate = self.copy_rate();
+        self.copying.rate.charge(self.now.elapsed, rate, bytes);
+    }
+
+    /// Counts data that has arrived from a peer's copy.
+    pub(super) fn count_copied(&mut self, bytes: CopiedBytes) {
+        self.metrics.bytes_copied += bytes.all;
+        self.pacer.record_copied(self.now.elapsed, bytes.all);
+        if bytes.all > 0 {
+            self.copying.meter.on_copied(self.now.elapsed, self.load_shedder.worked, bytes);
+        }
     }
 }

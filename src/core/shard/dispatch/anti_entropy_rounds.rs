@@ -5,6 +5,7 @@
 //! (`scrub`).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use crate::ring::{MemberNumber, View};
 use crate::shard::Shard;
@@ -21,9 +22,10 @@ impl Shard {
         let covered = self.outgoing.covered_slots(&self.core, &view);
         self.drop_old_copies(&view, covered);
         let waited_for = self.outgoing.transition_peers(&self.core, &view);
-        // The round trips to another zone may take longer than the time between two rounds.
+        // A round trip may take longer than the time between two rounds.
         let must_rest = |shard: &Self, peer: MemberNumber| {
-            waited_for.contains(&peer) && !view.is_near(peer) && shard.may_still_answer(peer)
+            (shard.core.has_copying() || waited_for.contains(&peer) && !view.is_near(peer))
+                && shard.may_still_answer(peer)
         };
         let in_turn = self.peer_in_turn(&view, &waited_for).filter(|peer| !must_rest(self, *peer));
         let mut others = self.peers_out_of_turn(&view, waited_for);
@@ -47,7 +49,7 @@ impl Shard {
     ) -> BTreeSet<MemberNumber> {
         // Each comparison holds up requests. Under load that is only worth it for a replica set
         // that tolerates fewer failures until its step ends.
-        if self.anti_entropy.is_under_load() && !waited_for.is_empty() {
+        if self.core.load_shedder.is_busy() && !waited_for.is_empty() {
             let urgent = self.core.pending_sources(view, |at| at.incoming().is_none());
             waited_for.retain(|peer| urgent.contains(peer));
         }
@@ -58,8 +60,15 @@ impl Shard {
     /// Whether a peer has yet to answer a recent request. A new request voids the answer to the
     /// last one, so a slow or distant peer that was asked in every round would never be heard.
     fn may_still_answer(&self, peer: MemberNumber) -> bool {
-        let asked = self.anti_entropy.awaited_since(peer).max(self.outgoing.awaited_since(peer));
-        asked.is_some_and(|at| self.core.now.elapsed < at + self.core.config.anti_entropy_interval)
+        let config = &self.core.config;
+        let is_within = |asked: Option<Duration>, time| {
+            asked.is_some_and(|at| self.core.now.elapsed < at + time)
+        };
+        // Earlier releases do not always answer.
+        let patience =
+            if self.core.has_copying() { config.ask_timeout } else { config.anti_entropy_interval };
+        is_within(self.anti_entropy.awaited_since(peer), patience)
+            || is_within(self.outgoing.awaited_since(peer), config.anti_entropy_interval)
     }
 
     /// Chooses the peer whose turn it is. Peers that a replica set change waits for come first.

@@ -474,7 +474,8 @@ impl Shard {
             | Payload::Activity(_)
             | Payload::Wait(_)
             | Payload::Batched(_)
-            | Payload::Time(_) => Ok(()),
+            | Payload::Time(_)
+            | Payload::Copy(_) => Ok(()),
         };
         resolved.expect("the list of retired actors only grows");
         match to {
@@ -490,6 +491,7 @@ impl Shard {
                     | Payload::Wait(_)
                     | Payload::Batched(_)
                     | Payload::Time(_)
+                    | Payload::Copy(_)
                     | Payload::Relay(_)
                     | Payload::Relayed(_)
                     | Payload::WriteBatch(_) => unreachable!("clients get responses"),

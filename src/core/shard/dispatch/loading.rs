@@ -68,6 +68,7 @@ fn request_in(event: &mut Event) -> Option<(ReplyTo, &mut Request)> {
             | Payload::Activity(_)
             | Payload::Batched(_)
             | Payload::Time(_)
+            | Payload::Copy(_)
             | Payload::Wait(_) => None,
         },
         _ => None,
@@ -190,6 +191,7 @@ impl Core {
             | Payload::Activity(_)
             | Payload::Batched(_)
             | Payload::Time(_)
+            | Payload::Copy(_)
             | Payload::Wait(_) => Rows::Key,
         };
         let after = match rows {

@@ -10,7 +10,7 @@ use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::shard::Shard;
-use crate::shard::anti_entropy::{push_values, send_page};
+use crate::shard::anti_entropy::{decline_page, push_values, send_page};
 use crate::shard::expiry::note_expiries;
 use crate::shard::get::{get_from_hints, reply_from_hints, send_fetched};
 use crate::shard::in_flight::continuations::{AfterFsync, AfterRead, Ready};
@@ -86,6 +86,7 @@ impl Shard {
     /// Runs the continuation of a disk read. Values that could not be read are missing from the
     /// load.
     pub(in crate::shard) fn after_read(&mut self, load: Load<AfterRead>) {
+        let has_waited = load.has_waited();
         let Load { values, failed, then, .. } = load;
         if let Some(why) = &failed {
             log::error!("shard {}: a value cannot be read: {why}", self.core.config.shard);
@@ -101,7 +102,10 @@ impl Shard {
             AfterRead::FromHints(from_hints) => reply_from_hints(core, from_hints, values, whole),
             AfterRead::ReadRepair(lacking) => send_repairs(core, lacking, values),
             AfterRead::DeliverHint(id) => self.hints.deliver(core, id, values, whole),
-            AfterRead::Page(page) => send_page(core, page, values, whole),
+            AfterRead::Page(page) => match whole {
+                true => send_page(core, page, values, has_waited),
+                false => decline_page(core, page, values),
+            },
             AfterRead::Push(push) => push_values(core, push, values),
             AfterRead::Scrub(slot, key, pointers) => self.on_scrubbed(slot, key, pointers, &values),
             AfterRead::Reapply(slot, key) => self.replay_values(slot, &key, values),
@@ -164,6 +168,7 @@ impl Shard {
             AfterFsync::Report(report) if durable => core.on_report_durable(report),
             // A step that is not durable must not be reported, because the ring would rely on it.
             AfterFsync::Report(_) => {}
+            AfterFsync::Copied => self.anti_entropy.on_copies_durable(core),
         }
     }
 

@@ -22,8 +22,8 @@ use crate::shard::put::replica_write::on_store;
 use crate::shard::rebalancing::slot_reset::is_stale_beside;
 use crate::shard::replies::{Head, ReplyTo};
 use crate::wire::{
-    Decline, ExchangeRole, FailureReason, Fetched, Frame, Kind, Payload, PeerMessage, Request,
-    Response, Traffic,
+    CopyMessage, Decline, ExchangeRole, FailureReason, Fetched, Frame, Kind, Payload, PeerMessage,
+    Request, Response, Traffic,
 };
 
 /// How much later a timer fires again if its handler has left it due.
@@ -44,6 +44,7 @@ macro_rules! each_list {
             $shard.core.gate.requests.$method($($argument),*),
             $shard.hints.deliveries.$method($($argument),*),
             $shard.anti_entropy.exchanges.$method($($argument),*),
+            $shard.anti_entropy.downloads.requests.$method($($argument),*),
             $shard.scrub.repairs.$method($($argument),*),
             $shard.commands.groups.$method($($argument),*),
             $shard.commands.held_acks.$method($($argument),*),
@@ -84,7 +85,7 @@ impl Shard {
             }
             Event::Retire(old, new) => self.core.on_retire(old, new),
             Event::Read(ticket, result) => {
-                let load = self.core.loads.on_read(&self.core.store, ticket, result);
+                let load = self.core.loads.on_read(&mut self.core.store, ticket, result);
                 self.core.ready.extend(load.map(Ready::Loaded));
                 self.core.metrics.deferred_reads += 1;
                 for held in self.core.gate.on_read(ticket) {
@@ -197,6 +198,7 @@ impl Shard {
             Payload::Batched(message) => self.on_batched_message(from, head, message),
             // The server handles these, and gives none to a shard.
             Payload::Publish(_) | Payload::Activity(_) => {}
+            Payload::Copy(message) => self.on_copy_message(from, head, message),
             Payload::Time(time) => self.core.observe(time.0),
             Payload::Relay(relay) => {
                 let store = relay::pass_on(&mut self.core, from, head, relay);
@@ -206,6 +208,29 @@ impl Shard {
                 let (coordinator, store) = relay::as_direct(head, relayed);
                 self.on_peer_frame(coordinator, store);
             }
+        }
+    }
+
+    fn on_copy_message(&mut self, from: MemberNumber, head: Head, message: CopyMessage) {
+        let core = &mut self.core;
+        match message {
+            CopyMessage::Offer(offer) => self.anti_entropy.on_offer(core, from, head, offer),
+            CopyMessage::Wanted { offer, offset, bytes } => core.send_piece(
+                from,
+                head,
+                offer,
+                offset as usize..offset.saturating_add(bytes) as usize,
+            ),
+            CopyMessage::Piece(piece) => {
+                if let Some(frame) = self.anti_entropy.on_piece(core, from, head, piece) {
+                    self.anti_entropy.downloads.is_counted = true;
+                    self.on_peer_frame(from, frame);
+                    self.anti_entropy.downloads.is_counted = false;
+                }
+                self.anti_entropy.pull_more(&mut self.core);
+            }
+            CopyMessage::Unwanted(offer) => core.offers.on_unwanted(from, offer),
+            CopyMessage::Progress(parts) => self.gathers.on_progress(head.request, &parts),
         }
     }
 
@@ -226,6 +251,7 @@ impl Shard {
             PeerMessage::Declined(Decline::OtherRing) => self.on_epoch_mismatch(from, head.request),
             PeerMessage::Declined(Decline::Unsettled) => self.on_unsettled(from, head.request),
             PeerMessage::Declined(Decline::Damaged) => {
+                self.anti_entropy.on_damaged(core, head.request, from);
                 // A scrub repair needs to know that the other copy is corrupt, too. For any other
                 // request the member just does not count.
                 if !self.scrub.on_declined(core, head.request, from) {
@@ -394,8 +420,8 @@ impl Shard {
         self.core.relays.forget(member);
         self.core.slow_peers.on_lane_lost(member);
         self.handovers.on_lane_lost(member);
-        // The member may come back with another disk.
-        self.anti_entropy.folding.forget_reports_of(member);
+        self.core.offers.on_lane_lost(member);
+        self.anti_entropy.on_lane_lost(member);
         for id in self.waiting() {
             self.puts.on_relay_lost(&mut self.core, id, member);
             self.on_peer_lost(member, id);
@@ -427,6 +453,8 @@ impl Shard {
             self.hints.on_peer_lost(core, id, delivery, from);
         } else if let Some(exchange) = self.anti_entropy.exchanges.take(id) {
             self.anti_entropy.exchange_lost(core, id, exchange, from);
+        } else if let Some(request) = self.anti_entropy.downloads.requests.take(id) {
+            self.anti_entropy.piece_lost(core, id, request, from);
         } else if let Some(repair) = self.scrub.repairs.take(id) {
             self.scrub.on_peer_lost(core, id, repair, from);
         } else if let Some(group) = self.commands.groups.take(id) {
@@ -456,9 +484,11 @@ impl Shard {
         } else if let Some(draft) = self.lists.waiting.take(id) {
             self.lists.on_timer(core, hints, id, draft);
         } else if let Some(delivery) = self.hints.deliveries.take(id) {
-            self.hints.retry_later(core, id, delivery);
+            self.hints.on_timer(core, id, delivery);
         } else if let Some(exchange) = self.anti_entropy.exchanges.take(id) {
-            self.anti_entropy.end_exchange(core, id, &exchange);
+            self.anti_entropy.on_exchange_timer(core, id, exchange);
+        } else if let Some(request) = self.anti_entropy.downloads.requests.take(id) {
+            self.anti_entropy.on_piece_timer(core, id, request);
         } else if let Some(repair) = self.scrub.repairs.take(id) {
             self.scrub.ask_next_replica(core, id, repair);
         } else if let Some(group) = self.commands.groups.take(id) {
@@ -521,6 +551,7 @@ impl Shard {
         self.run_ready();
         self.anti_entropy_tick();
         self.anti_entropy.trim_deletes(&mut self.core);
+        self.core.repeat_offers();
         self.look_for_actors_to_retire();
         self.anti_entropy.pull_more(&mut self.core);
         self.coordinator().sweep();

@@ -177,7 +177,7 @@ impl Removals {
             return;
         }
         let mut room = self.room(core);
-        if !core.pacer.may_pull(now.elapsed, 0) {
+        if !core.pacer.may_pull(now.elapsed) {
             room.paced = 0;
         }
         if room == Room::default() {

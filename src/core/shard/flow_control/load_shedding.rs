@@ -61,6 +61,9 @@ pub(in crate::shard) struct LoadShedder {
     relapse_until: Duration,
     /// The limit on requests in flight, or `None` while no load is shed.
     limit: Option<usize>,
+    /// The time of all rounds since the start, and that of the long ones.
+    pub(in crate::shard) worked: Duration,
+    pub(in crate::shard) delayed: Duration,
 }
 
 impl LoadShedder {
@@ -71,7 +74,9 @@ impl LoadShedder {
         if time >= LONG_ROUND {
             self.busy_rounds = SHORT_ROUNDS_UNTIL_IDLE;
             self.long_round_time += time;
+            self.delayed += time;
         }
+        self.worked += time;
         self.had_backlog |= left;
     }
 

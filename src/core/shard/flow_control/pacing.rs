@@ -1,7 +1,8 @@
-//! Pacing by the latency of client requests: how fast data is copied from peers, and when a read is
+//! Pacing by the latency of client requests: how fast background work runs, and when a read is
 //! hedged.
 //!
-//! Copied pages draw on a token bucket. While data is being copied, the latency of the requests
+//! The removal of expired values draws on a token bucket, and so do copied pages once they have
+//! slowed clients down. While data is being copied, the latency of the requests
 //! that this shard coordinates is compared with their latency without copying. If it is much
 //! higher, the rate is halved. Otherwise the rate grows by a factor. This follows AIMD (Chiu and
 //! Jain, 1989), but additive steps are of no use when disks differ in speed a thousandfold.
@@ -53,6 +54,8 @@ pub(in crate::shard) struct Pacer {
     /// Whether paced background work is running or waiting: the copying of slots, or the removal of
     /// expired values.
     pub(in crate::shard) copying: bool,
+    /// Whether clients were slowed down, and the rate has not recovered since.
+    is_throttled: bool,
 }
 
 impl Pacer {
@@ -70,6 +73,7 @@ impl Pacer {
             read_latency: None,
             copying_latency: None,
             copying: false,
+            is_throttled: false,
         }
     }
 
@@ -110,16 +114,29 @@ impl Pacer {
         typical.map_or(delay_max, |typical| (typical + extra).min(delay_max))
     }
 
-    /// Whether another page may be requested while `in_flight` bytes are already in flight.
-    pub(in crate::shard) fn may_pull(&mut self, now: Duration, in_flight: u64) -> bool {
+    /// Whether any budget is left.
+    pub(in crate::shard) fn may_pull(&mut self, now: Duration) -> bool {
         self.refill(now);
-        self.budget > in_flight as f64
+        self.budget > 0.0
     }
 
     /// Charges copied bytes to the budget.
     pub(in crate::shard) fn record_pulled(&mut self, now: Duration, bytes: u64) {
         self.refill(now);
         self.budget -= bytes as f64;
+    }
+
+    /// Charges a copied page, which is free while clients are not slowed down.
+    pub(in crate::shard) fn record_copied(&mut self, now: Duration, bytes: u64) {
+        self.refill(now);
+        if self.is_throttled {
+            self.budget -= bytes as f64;
+        }
+    }
+
+    /// Until when copying must wait for the sake of clients, if it must.
+    pub(in crate::shard) fn holds_copy_until(&mut self, now: Duration) -> Option<Duration> {
+        (!self.may_pull(now) && self.is_throttled).then(|| self.next_pull_at())
     }
 
     /// When the budget will be positive again.
@@ -149,6 +166,7 @@ impl Pacer {
             self.copying_latency.take().zip(bearable).is_some_and(|(lately, max)| lately > max);
         let step = if noticed { RATE_FACTORS.0 } else { RATE_FACTORS.1 };
         self.rate = (self.rate * step).clamp(self.bounds.0, self.bounds.1);
+        self.is_throttled = (self.is_throttled || noticed) && self.rate < self.bounds.1;
     }
 }
 
@@ -166,7 +184,7 @@ mod tests {
         while now < end {
             pacer.copying = true;
             pacer.record_latency(wait);
-            if pacer.may_pull(now, 0) {
+            if pacer.may_pull(now) {
                 pacer.record_pulled(now, MB / 4);
                 pulled += MB / 4;
             }
@@ -214,10 +232,10 @@ mod tests {
     #[test]
     fn a_page_beyond_the_budget_is_paid_for() {
         let mut pacer = Pacer::new(MB, MB);
-        assert!(pacer.may_pull(Duration::ZERO, 0));
+        assert!(pacer.may_pull(Duration::ZERO));
         pacer.record_pulled(Duration::ZERO, 5 * MB);
-        assert!(!pacer.may_pull(Duration::from_secs(4), 0));
+        assert!(!pacer.may_pull(Duration::from_secs(4)));
         assert!(pacer.next_pull_at() > Duration::from_secs(4));
-        assert!(pacer.may_pull(Duration::from_secs(6), 0));
+        assert!(pacer.may_pull(Duration::from_secs(6)));
     }
 }

@@ -17,7 +17,9 @@ use crate::shard::in_flight::continuations::{AfterRead, PendingInspection, Viewe
 use crate::shard::in_flight::loads::Values;
 use crate::shard::replies::Head;
 use crate::storage::ValuePointer;
-use crate::wire::{Count, Counted, Inspect, Inspected, PeerMessage, ShardProblems, ValuePreview};
+use crate::wire::{
+    CopyMessage, Count, Counted, Inspect, Inspected, PeerMessage, ShardProblems, ValuePreview,
+};
 
 /// Answers a member's request for everything that this node has of a key.
 pub(in crate::shard) fn on_inspect(
@@ -65,6 +67,10 @@ pub(in crate::shard) fn on_count(
     let Some(view) = core.view.clone() else { return };
     if core.holds_class(count.class, count.classes) {
         let counted = local_counts(core, hints, anti_entropy, &view, &count);
+        let parts = anti_entropy.progress(core, &view, &count);
+        if !parts.is_empty() {
+            core.send(from, head, CopyMessage::Progress(parts));
+        }
         core.send(from, head, PeerMessage::Counted(counted));
     }
 }

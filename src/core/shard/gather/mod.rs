@@ -18,8 +18,8 @@ use super::replies::{Head, ReplyTo};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Token, View};
 use crate::wire::{
-    Answer, Count, Counted, Explanation, FailureReason, Inspect, Inspected, PeerMessage, Question,
-    RecoveryState, Response, ShardProblems, SiblingInfo, SiblingList,
+    Answer, CopyProgress, Count, Counted, Explanation, FailureReason, Inspect, Inspected,
+    PeerMessage, Question, RecoveryState, Response, ShardProblems, SiblingInfo, SiblingList,
 };
 
 use inspect::{inspect_locally, local_counts};
@@ -127,16 +127,23 @@ impl Gathers {
             }
         }
         let (class, classes) = (core.config.shard, core.config.shards);
-        let own = local_counts(
-            core,
-            hints,
-            anti_entropy,
-            &view,
-            &Count { class, classes, bucket, limit },
-        );
+        let count = Count { class, classes, bucket, limit };
+        let own = local_counts(core, hints, anti_entropy, &view, &count);
         gather.waiting.insert((view.me, class));
         self.insert(core, id, gather);
+        self.on_progress(id, &anti_entropy.progress(core, &view, &count));
         self.on_counted(core, id, view.me, class, own);
+    }
+
+    /// Adds what a shard knows of the members' copies.
+    pub(super) fn on_progress(&mut self, id: u64, parts: &[(MemberNumber, CopyProgress)]) {
+        let Some(mut gather) = self.waiting.take(id) else { return };
+        if let Gathering::Status(gathered) = &mut gather.asked {
+            for (member, part) in parts {
+                gathered.recovering.entry(*member).or_default().copy.add(part);
+            }
+        }
+        self.waiting.restore(id, gather);
     }
 
     /// Asks all members that are up for everything that they have of a key.
@@ -220,8 +227,14 @@ impl Gathers {
                         // The answer does not carry a member's limit, so only this node's is known.
                         let limit = if own { core.config.key_memory_max } else { 0 };
                         let full_key_memory = is_key_memory_full.then_some(limit);
-                        let more =
-                            RecoveryState { slots, missed, behind, full_key_memory, unreadable };
+                        let more = RecoveryState {
+                            slots,
+                            missed,
+                            behind,
+                            full_key_memory,
+                            unreadable,
+                            copy: CopyProgress::default(),
+                        };
                         gathered.recovering.entry(from).or_default().add(more);
                     }
                 }

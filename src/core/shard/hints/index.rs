@@ -19,12 +19,14 @@ use super::Delivery;
 use crate::causality::{Actor, Delta, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token, View};
+use crate::shard::flow_control::copy_flow::RateLimit;
+use crate::shard::flow_control::window::Window;
 use crate::shard::in_flight::waiting::Waiting;
 use crate::storage::{HintHead, HintId, Store as Log};
 
-/// No further hint is sent to a member while this many bytes are in flight to it. More would hold
-/// up other traffic on the same connection.
-const IN_FLIGHT_BYTES_MAX: u64 = 8 << 20;
+/// No further hint is sent to a member while this many bytes are in flight to it. Large hints stay in
+/// memory until they are fetched.
+const IN_FLIGHT_BYTES_MAX: u64 = 16 << 20;
 /// How many idle hints are searched for one whose key has no hint in flight.
 const IDLE_SCAN_MAX: usize = 256;
 /// The bytes counted for a hint in addition to its key and values.
@@ -59,6 +61,8 @@ pub(in crate::shard) struct Hints {
     pub(in crate::shard) superseded: u64,
     /// The deliveries in flight.
     pub(in crate::shard) deliveries: Waiting<Delivery>,
+    /// The limits on the hints for each member.
+    pub(super) flows: BTreeMap<MemberNumber, (Window, RateLimit)>,
 }
 
 /// The hints that one member still needs.
@@ -68,7 +72,10 @@ struct HintQueue {
     /// read at the last attempt, which sorts them last.
     idle: BTreeSet<(bool, HintId)>,
     /// The hints in flight, at most one for each key.
-    in_flight: BTreeMap<Key, HintId>,
+    in_flight: BTreeMap<HintId, (Key, u64)>,
+    /// Their keys, and the sum of their bytes.
+    keys_in_flight: BTreeSet<Key>,
+    bytes_in_flight: u64,
     /// The hints that could not be read, and wait for their timeout before the next attempt.
     unreadable: BTreeSet<HintId>,
     /// No hint is sent to the member before this time.
@@ -78,9 +85,12 @@ struct HintQueue {
 impl HintQueue {
     /// Ends the delivery of a hint. Returns whether the hint was in flight or unreadable.
     fn end_delivery(&mut self, id: HintId) -> bool {
-        let before = self.in_flight.len();
-        self.in_flight.retain(|_, sent| *sent != id);
-        self.unreadable.remove(&id) || self.in_flight.len() < before
+        let sent = self.in_flight.remove(&id);
+        if let Some((key, bytes)) = &sent {
+            self.keys_in_flight.remove(key);
+            self.bytes_in_flight -= bytes;
+        }
+        self.unreadable.remove(&id) || sent.is_some()
     }
 }
 
@@ -190,21 +200,22 @@ impl Hints {
         if queue.in_flight.len() + queue.unreadable.len() >= most || now < queue.not_before {
             return None;
         }
-        let in_flight =
-            queue.in_flight.values().filter_map(|id| store.hint(*id)).map(stored_hint_bytes);
-        if in_flight.sum::<u64>() >= IN_FLIGHT_BYTES_MAX {
+        if queue.bytes_in_flight >= IN_FLIGHT_BYTES_MAX {
             return None;
         }
         // Hints of one key must arrive in order, so a key with a hint in flight is skipped. The
         // search is bounded, because one hot key may fill the whole queue.
         let first = queue.idle.iter().take(IDLE_SCAN_MAX).find_map(|idle| {
             let key = &store.hint(idle.1)?.key;
-            (!queue.in_flight.contains_key(key)).then(|| (key.clone(), *idle))
+            (!queue.keys_in_flight.contains(key)).then(|| (key.clone(), *idle))
         });
         let (key, idle) = first?;
         queue.idle.remove(&idle);
         let (_, id) = idle;
-        queue.in_flight.insert(key, id);
+        let bytes = store.hint(id).map_or(0, stored_hint_bytes);
+        queue.keys_in_flight.insert(key.clone());
+        queue.bytes_in_flight += bytes;
+        queue.in_flight.insert(id, (key, bytes));
         Some(id)
     }
 
@@ -220,7 +231,7 @@ impl Hints {
     /// Pauses the delivery of hints to a member until `not_before`.
     pub(super) fn back_off(&mut self, member: MemberNumber, not_before: Duration) {
         if let Some(queue) = self.by_member.get_mut(&member) {
-            queue.not_before = not_before;
+            queue.not_before = queue.not_before.max(not_before);
         }
     }
 

@@ -26,6 +26,8 @@ use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
+use crate::shard::flow_control::copy_flow::RateLimit;
+use crate::shard::flow_control::window::Window;
 use crate::storage::{HintHead, HintId, ValuePointer};
 use crate::wire::{Decline, FailureReason, KeepHint, PeerMessage, Put, Store, StoreReason};
 
@@ -42,15 +44,23 @@ const SUPERSEDE_SCAN_MAX: usize = 16;
 /// How many dots of superseded hints one hint may carry. Each newer hint repeats them all, so the
 /// number must be bounded.
 const REPLACED_DOTS_MAX: usize = 64;
-/// The pause between batches of hints that this node delivers to itself, which lets requests run in
-/// between.
-const LOCAL_DELIVERY_PAUSE: Duration = Duration::from_millis(1);
+/// The pause between batches of hints that this node delivers to itself or offers, which lets
+/// requests run in between.
+const BATCH_PAUSE: Duration = Duration::from_millis(1);
+
+/// The most large hints that wait for one member to fetch them.
+const OFFERS_MAX: usize = 128;
+
+/// The most deliveries that one step begins.
+const HINTS_PER_STEP: usize = 64;
 
 /// A hint in flight to one member.
 #[derive(Debug)]
 pub(super) struct Delivery {
     to: MemberNumber,
     hint: HintId,
+    /// Whether the hint had yet to be fetched in pieces when the timer was last set.
+    is_offered: bool,
 }
 
 /// The result of joining all hints of a key.
@@ -321,22 +331,45 @@ impl Hints {
             return;
         }
         let most = core.config.hints_in_flight_max;
-        for _ in 0..most {
+        let now = core.now.elapsed;
+        for _ in 0..most.min(HINTS_PER_STEP) {
+            let (window, rate) = self
+                .flows
+                .entry(member)
+                .or_insert_with(|| (Window::new(core.config.shards), RateLimit::default()));
+            let free_at = rate.free_at;
+            if free_at > now {
+                return self.back_off(member, free_at);
+            }
+            if !window.has_room() || core.offers.deltas_for(member) >= OFFERS_MAX {
+                return;
+            }
             let next = self.next_for(member, most, core.now.elapsed, &core.store);
             let Some(id) = next else { return };
             let request = core.ids.draw();
-            let delivery = Delivery { to: member, hint: id };
+            let delivery = Delivery { to: member, hint: id, is_offered: false };
             // The timer covers the disk read as well, so it also retries a hint that is unreadable.
             let wake = core.now.elapsed + core.config.hint_timeout;
             self.deliveries.insert(request, wake, 0, delivery);
             let head = core.store.hint(id).expect("the index lists hints of the store");
             let wanted = head.delta.values.clone();
+            if let Some((window, rate)) =
+                self.flows.get_mut(&member).filter(|_| !core.is_me(member))
+            {
+                let values: u64 = wanted.iter().map(|(_, pointer)| u64::from(pointer.len)).sum();
+                // The values of a large hint move under the receiver's limits.
+                let bytes = HINT_OVERHEAD
+                    + head.key.as_bytes().len() as u64
+                    + if core.offers_delta(values) { core.config.offer_bytes_min } else { values };
+                window.on_sent(now, request, member, bytes);
+                rate.charge(now, core.copy_rate(), bytes as i64);
+            }
             core.load(wanted, AfterRead::DeliverHint(request));
         }
         // Local deliveries wait for no acknowledgement. Without a pause, a long queue would be
         // applied back to back and hold up requests.
         if core.is_me(member) {
-            self.back_off(member, core.now.elapsed + LOCAL_DELIVERY_PAUSE);
+            self.back_off(member, core.now.elapsed + BATCH_PAUSE);
         }
     }
 
@@ -387,10 +420,10 @@ impl Hints {
         mut values: Values,
         whole: bool,
     ) {
-        let Some(delivery) = self.deliveries.take(request) else { return };
+        let Some(mut delivery) = self.deliveries.take(request) else { return };
         // The hint may have been superseded during the disk read.
         let Some(head) = core.store.hint(delivery.hint).cloned() else {
-            return self.deliveries.remove(request);
+            return self.end_request(request, delivery.to);
         };
         // A node cannot leave while it has hints, so an unreadable one would keep it for ever.
         if !whole && self.blocks_leaving(core, delivery.hint) {
@@ -400,7 +433,7 @@ impl Hints {
                 core.config.shard,
                 head.key
             );
-            self.deliveries.remove(request);
+            self.end_request(request, delivery.to);
             return self.give_up(core, delivery.hint);
         }
         if !whole {
@@ -408,6 +441,7 @@ impl Hints {
             // Later hints do not wait for that.
             let to = delivery.to;
             self.mark_unreadable(to, delivery.hint);
+            self.leave_window(request, to);
             self.deliveries.restore(request, delivery);
             return self.deliver_to(core, to);
         }
@@ -422,7 +456,7 @@ impl Hints {
             if core.disk_declines(&key, &delta).is_some() {
                 return self.retry_later(core, request, delivery);
             }
-            self.deliveries.remove(request);
+            self.end_request(request, delivery.to);
             if !core.is_fenced(slot, &key, &delta, StoreReason::Hint) {
                 core.apply(slot, &key, delta);
             }
@@ -432,12 +466,17 @@ impl Hints {
         }
         let store =
             Store { key, delta, reason: StoreReason::Hint, overwrites: false, local: false };
-        core.send(delivery.to, Head::key(token, request), PeerMessage::Store(store));
+        delivery.is_offered =
+            core.send_in_background(delivery.to, Head::key(token, request), store);
+        if delivery.is_offered {
+            self.leave_window(request, delivery.to);
+            self.back_off(delivery.to, core.now.elapsed + BATCH_PAUSE);
+        }
         // The hint stays until the replica confirms it, because it may be the only copy.
         if holds(Rule::HintAfterAck) {
             self.deliveries.restore(request, delivery);
         } else {
-            self.deliveries.remove(request);
+            self.end_request(request, delivery.to);
             self.delete(core, delivery.hint);
         }
     }
@@ -454,7 +493,10 @@ impl Hints {
         if from != delivery.to {
             return self.deliveries.restore(request, delivery);
         }
-        self.deliveries.remove(request);
+        if let Some((window, _)) = self.flows.get_mut(&from) {
+            window.on_answer(core.now.elapsed, request);
+        }
+        self.end_request(request, delivery.to);
         self.finish_delivery(core, &delivery);
         // Each confirmation makes room for the next hint, so the recipient sets the pace.
         self.deliver_to(core, delivery.to);
@@ -475,10 +517,40 @@ impl Hints {
         }
     }
 
+    fn leave_window(&mut self, request: u64, to: MemberNumber) {
+        if let Some((window, _)) = self.flows.get_mut(&to) {
+            window.cancel(request);
+        }
+    }
+
+    fn end_request(&mut self, request: u64, to: MemberNumber) {
+        self.deliveries.remove(request);
+        self.leave_window(request, to);
+    }
+
+    /// Sends a hint again later, unless its recipient is only slow.
+    pub(super) fn on_timer(&mut self, core: &mut Core, request: u64, mut delivery: Delivery) {
+        let now = core.now.elapsed;
+        let window = self.flows.get_mut(&delivery.to).map(|(window, _)| window);
+        let deadline = match delivery.is_offered {
+            true => Some(now + core.config.hint_timeout),
+            false => window.as_ref().and_then(|it| {
+                it.deadline(request, core.config.hint_timeout, core.config.slow_peer_factor)
+            }),
+        };
+        if let Some(deadline) = deadline.filter(|at| *at > now) {
+            delivery.is_offered &= core.offers.has_request(request);
+            self.deliveries.rearm(request, deadline);
+            return self.deliveries.restore(request, delivery);
+        }
+        window.into_iter().for_each(|it| it.on_timeout(request));
+        self.retry_later(core, request, delivery);
+    }
+
     /// Queues a hint again, because its recipient declined it, became unreachable or did not answer
     /// in time.
-    pub(super) fn retry_later(&mut self, core: &mut Core, request: u64, delivery: Delivery) {
-        self.deliveries.remove(request);
+    fn retry_later(&mut self, core: &mut Core, request: u64, delivery: Delivery) {
+        self.end_request(request, delivery.to);
         if self.requeue(delivery.to, delivery.hint) {
             // The local read failed, which says nothing about the member, so there is no back-off.
             return self.deliver_to(core, delivery.to);

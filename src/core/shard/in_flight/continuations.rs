@@ -59,6 +59,19 @@ pub(in crate::shard) enum AfterRead {
     Uncovered(UncoveredCheck),
 }
 
+impl AfterRead {
+    /// Whether no client waits for the values.
+    pub(in crate::shard) fn is_background(&self) -> bool {
+        matches!(
+            self,
+            AfterRead::DeliverHint(_)
+                | AfterRead::Page(_)
+                | AfterRead::Push(_)
+                | AfterRead::Scrub(..)
+        )
+    }
+}
+
 /// What to do once a batch of the log is durable.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::shard) enum AfterFsync {
@@ -84,6 +97,8 @@ pub(in crate::shard) enum AfterFsync {
     Clocks(u64),
     /// Tell the node that this shard has completed a step of a replica set change.
     Report(Report),
+    /// Let more data be copied to this shard.
+    Copied,
 }
 
 impl AfterFsync {
@@ -102,6 +117,7 @@ impl AfterFsync {
             | AfterFsync::FoldReport(_)
             | AfterFsync::FenceVerdict(_)
             | AfterFsync::Clocks(_)
+            | AfterFsync::Copied
             | AfterFsync::Report(_) => false,
         }
     }
@@ -245,6 +261,8 @@ pub(in crate::shard) struct PendingPage {
     pub(in crate::shard) head: Head,
     /// The ring's epoch when the page was put together.
     pub(in crate::shard) epoch: Epoch,
+    /// How many actors were retired then.
+    pub(in crate::shard) retired: u32,
     pub(in crate::shard) page: AntiEntropyPage,
     pub(in crate::shard) entries: Vec<(Key, Entry<ValuePointer>)>,
 }

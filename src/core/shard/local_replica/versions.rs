@@ -90,7 +90,8 @@ impl Core {
             | Payload::Activity(_)
             | Payload::Wait(_)
             | Payload::Batched(_)
-            | Payload::Time(_) => false,
+            | Payload::Time(_)
+            | Payload::Copy(_) => false,
         };
         if is_needed {
             let message = Payload::Time(Time(self.stamp()));

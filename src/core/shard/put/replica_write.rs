@@ -36,7 +36,8 @@ pub(in crate::shard) fn on_store(core: &mut Core, from: MemberNumber, head: Head
             return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
         }
         StoreReason::Sync => core.metrics.bytes_copied += payload_bytes(&key, &delta),
-        StoreReason::Write | StoreReason::Repair | StoreReason::Hint => {}
+        StoreReason::Hint => core.copying.on_hint(core.now.elapsed, payload_bytes(&key, &delta)),
+        StoreReason::Write | StoreReason::Repair => {}
     }
     if reason != StoreReason::Write {
         core.patched.insert(head.slot);

@@ -222,6 +222,8 @@ impl OutgoingSlots {
 
     /// Finds the outgoing slots under a new ring, and returns them.
     pub(in crate::shard) fn on_view(&mut self, core: &Core, view: &View) -> Vec<Slot> {
+        // Answers under the ring before do not count, and may not be sent.
+        self.unanswered.clear();
         let mut known = std::mem::take(&mut self.slots);
         let all = view.ring.partitions.iter().enumerate();
         let lost = all.clone().filter(|(_, partition)| partition.former.contains(&view.me));

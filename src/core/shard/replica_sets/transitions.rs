@@ -45,6 +45,22 @@ impl Core {
         self.transitions.incoming.values().any(|incoming| !incoming.done)
     }
 
+    /// How many slots must be copied now, for a step or after a loss of data.
+    pub(in crate::shard) fn slots_to_copy(&self) -> usize {
+        let incoming = self
+            .transitions
+            .incoming
+            .iter()
+            .filter(|(slot, it)| !it.done && !self.is_copy_paused(**slot));
+        incoming.count()
+            + self
+                .recovery
+                .slots
+                .keys()
+                .filter(|slot| self.view.as_ref().is_some_and(|view| view.takes(**slot)))
+                .count()
+    }
+
     /// Whether a slot must still be copied to complete a step.
     pub(in crate::shard) fn is_incoming(&self, slot: Slot) -> bool {
         self.transitions.incoming.get(&slot).is_some_and(|incoming| !incoming.done)

@@ -92,6 +92,7 @@ pub(super) fn describe(message: &Payload) -> String {
         Payload::Wait(message) => message.kind().to_string(),
         Payload::Publish(_) | Payload::Activity(_) => unreachable!("only the server sends these"),
         Payload::Batched(message) => message.kind().to_string(),
+        Payload::Copy(_) => "Copy".to_owned(),
         Payload::Time(_) => "Time".to_owned(),
         Payload::WriteBatch(batch) => {
             let hint = batch.owed_to.map_or(String::new(), |it| format!(" for {}", name(it)));

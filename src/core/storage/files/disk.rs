@@ -66,6 +66,11 @@ pub trait Disk: Any + Send {
     fn write(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()>;
     /// Reads exactly `len` bytes.
     fn read(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead>;
+    /// Like [`Disk::read`], for bytes that no client waits for.
+    fn read_in_background(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead> {
+        self.read(name, offset, len)
+    }
+
     /// The reads that [`Disk::read`] has put off since the last call, if other threads must do them.
     fn take_read_jobs(&mut self) -> Vec<ReadJob> {
         Vec::new()

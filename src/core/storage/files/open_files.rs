@@ -48,6 +48,7 @@ impl OpenFiles {
     pub(super) fn get(&mut self, directory: &Path, name: &str) -> io::Result<&Arc<File>> {
         if !self.files.contains_key(name) {
             let file = Arc::new(self.open(&directory.join(name))?);
+            super::page_cache::advise_random_reads(&file);
             self.files.insert(name.to_owned(), OpenFile { file, used: 0 });
         }
         self.uses += 1;

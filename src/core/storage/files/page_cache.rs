@@ -19,6 +19,8 @@ pub struct ReadJob {
     pub(super) file: Arc<File>,
     pub(super) offset: u64,
     pub(super) len: u32,
+    /// Whether no client waits for it.
+    pub is_background: bool,
 }
 
 impl ReadJob {
@@ -44,6 +46,17 @@ pub(super) fn fill_if_cached(file: &File, offset: u64, bytes: &mut [u8]) -> bool
 #[cfg(not(target_os = "linux"))]
 pub(super) fn fill_if_cached(_: &File, _: u64, _: &mut [u8]) -> bool {
     false
+}
+
+/// Turns the kernel's read-ahead off for a file. Values are read in the order of their keys, so it would
+/// fetch many times their size for nothing. Scans of a segment use large reads or another descriptor.
+pub(super) fn advise_random_reads(file: &File) {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Random) {
+        log::debug!("read-ahead stays on: {error}");
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = file;
 }
 
 /// Whether a directory is on tmpfs. That has no disk to wait for, but refuses the flag above.

@@ -251,8 +251,15 @@ impl Disk for RealDisk {
         }
         self.tickets += 1;
         let ticket = ReadTicket(self.tickets);
-        self.read_jobs.push(ReadJob { ticket, file, offset, len });
+        self.read_jobs.push(ReadJob { ticket, file, offset, len, is_background: false });
         Ok(DiskRead::Later(ticket))
+    }
+
+    fn read_in_background(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead> {
+        let before = self.read_jobs.len();
+        let read = self.read(name, offset, len);
+        self.read_jobs[before..].iter_mut().for_each(|job| job.is_background = true);
+        read
     }
 
     fn take_read_jobs(&mut self) -> Vec<ReadJob> {

@@ -3,6 +3,9 @@
 //! Not here: reads on the fast path (`fast_path`).
 
 use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::Range;
+
+use bytes::Bytes;
 
 use super::Store;
 use crate::causality::{Actor, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
@@ -265,6 +268,11 @@ impl Store {
         self.index.counts_of(slot).bytes
     }
 
+    /// The same with its versions.
+    pub fn bytes_with_versions(&self, slot: Slot) -> u64 {
+        self.bytes(slot) + self.index.counts_of(slot).version_bytes
+    }
+
     /// The undelivered hints, oldest first.
     pub fn hints(&self) -> Box<dyn Iterator<Item = (HintId, &HintHead)> + '_> {
         Box::new(self.index.hints())
@@ -359,8 +367,30 @@ impl Store {
         self.value(bytes).map_err(StoreError::Rotten)
     }
 
+    /// The same for one value among the bytes of a read, which it keeps in memory.
+    pub fn decode_shared(&self, bytes: &Bytes, part: Range<usize>) -> Result<Value, StoreError> {
+        let value = record::decode_value_with(bytes.get(part).unwrap_or_default(), |reader| {
+            Value::decode_shared(reader, bytes)
+        });
+        value.and_then(|value| self.resolved(value)).map_err(StoreError::Rotten)
+    }
+
+    /// Reads a part of a segment that no client waits for: a staged value, or any number of others.
+    pub fn read_in_background(&mut self, part: ValuePointer) -> std::io::Result<DiskRead> {
+        if let Some(bytes) = self.staging.bytes_at(part) {
+            return Ok(DiskRead::Now(bytes.to_vec()));
+        }
+        let file = self.segments.get(part.segment).ok_or_else(|| {
+            std::io::Error::other(format!("{} is missing", file_name(part.segment)))
+        })?;
+        self.disk.read_in_background(&file.name, part.offset.into(), part.len)
+    }
+
     fn value(&self, bytes: &[u8]) -> Result<Value, Malformed> {
-        let mut value = record::decode_value(bytes)?;
+        self.resolved(record::decode_value(bytes)?)
+    }
+
+    fn resolved(&self, mut value: Value) -> Result<Value, Malformed> {
         value.resolve(self.index.retired()).map_err(|_| {
             Malformed("the value's context covers retired actors that are not listed")
         })?;

@@ -23,6 +23,9 @@ pub struct PlacementInfo {
     pub zones: Vec<ZoneInfo>,
     /// The members that hand over their partitions in order to change zones.
     pub zone_changes: Vec<ZoneChange>,
+    /// The most bytes per second that one member copies, if there is a limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy_rate: Option<u64>,
 }
 
 impl PlacementInfo {

@@ -212,6 +212,9 @@ impl Content for Payload {
                     BatchedMessage::Replies(it) => fixed::write(protocol, header, it, out),
                 }
             }
+            Payload::Copy(message) => {
+                packed::write(protocol, Header { kind: Kind::Copy, ..header }, message, out)
+            }
             Payload::Time(time) => {
                 packed::write(protocol, Header { kind: Kind::Time, ..header }, time, out)
             }
@@ -247,6 +250,7 @@ impl Content for Payload {
                 Kind::ReplyBatch => {
                     fixed::read(header, body).map(BatchedMessage::Replies).map(Into::into)
                 }
+                Kind::Copy => packed::read(header, body).map(Payload::Copy),
                 Kind::Time => packed::read(header, body).map(Payload::Time),
                 Kind::Activity => packed::read(header, body).map(Payload::Activity),
                 Kind::Publish => fixed::read(header, body).map(Payload::Publish),

@@ -185,6 +185,8 @@ kinds! {
     ClosingWanted = 54, Lane, Asks, 0;
     /// A replica's dots of retired actor IDs.
     Closing = 55, Lane, Answers, 0;
+    /// Copies a large frame in pieces, or reports on a copy. Since protocol 10.
+    Copy = 56, Lane, Asks, 0;
 
     /// Asks for everything that a member has of a key, for `explain`.
     Inspect = 64, Lane, Asks, 0;

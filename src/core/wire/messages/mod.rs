@@ -2,6 +2,7 @@
 //! and `table` states the properties of each kind. The other modules are what only members send each other.
 
 pub(super) mod batch;
+pub(super) mod copy;
 pub(super) mod journal;
 pub(super) mod message;
 pub(super) mod payload;

@@ -7,10 +7,10 @@
 //! new variant. Not here: the properties of each variant (`table`), and its bytes (`codec`).
 
 use crate::wire::{
-    Action, Answer, BatchedMessage, ClusterAnswer, ClusterRequest, Failure, FailureReason, Get,
-    GetReply, Kind, Message, Operation, Options, PeerMessage, PolicyList, Publish, Put, PutReply,
-    Question, Read, Relay, Relayed, Results, Time, WAIT_MS_MAX, WaitMessage, Watched, WireError,
-    Write, WriteBatch, legacy,
+    Action, Answer, BatchedMessage, ClusterAnswer, ClusterRequest, CopyMessage, Failure,
+    FailureReason, Get, GetReply, Kind, Message, Operation, Options, PeerMessage, PolicyList,
+    Publish, Put, PutReply, Question, Read, Relay, Relayed, Results, Time, WAIT_MS_MAX,
+    WaitMessage, Watched, WireError, Write, WriteBatch, legacy,
 };
 
 /// What a client asks of a node, or what a node forwards to a replica.
@@ -74,6 +74,8 @@ pub enum Payload {
     Wait(WaitMessage),
     /// The sender's hybrid logical clock.
     Time(Time),
+    /// A step in copying a large frame, or a report on a copy.
+    Copy(CopyMessage),
     /// A question about the receiver's clients, or its answer. No shard sees it.
     Activity(Box<crate::wire::ActivityMessage>),
 }
@@ -91,6 +93,7 @@ impl Payload {
             Payload::Batched(message) => message.kind(),
             Payload::Publish(_) => Kind::Publish,
             Payload::Time(_) => Kind::Time,
+            Payload::Copy(_) => Kind::Copy,
             Payload::Activity(_) => Kind::Activity,
             Payload::Wait(message) => message.kind(),
         }
@@ -215,6 +218,12 @@ impl From<PeerMessage> for Payload {
 impl From<BatchedMessage> for Payload {
     fn from(message: BatchedMessage) -> Self {
         Payload::Batched(message)
+    }
+}
+
+impl From<CopyMessage> for Payload {
+    fn from(message: CopyMessage) -> Self {
+        Payload::Copy(message)
     }
 }
 

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::causality::{Delta, Dot, DotSet, Entry, Meta, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot};
-use crate::wire::{List, Listed};
+use crate::wire::{CopyProgress, List, Listed};
 
 /// A message from one member to another.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -380,6 +380,8 @@ pub struct RecoveryState {
     pub full_key_memory: Option<u64>,
     /// Keys with values that the member cannot read, and that no other replica has.
     pub unreadable: Vec<UnreadableKey>,
+    /// The data that the member is copying.
+    pub copy: CopyProgress,
 }
 
 impl RecoveryState {
@@ -387,6 +389,7 @@ impl RecoveryState {
     pub fn add(&mut self, more: RecoveryState) {
         self.slots += more.slots;
         self.behind += more.behind;
+        self.copy.add(&more.copy);
         self.missed.extend(more.missed);
         self.unreadable.extend(more.unreadable);
         self.full_key_memory = match (self.full_key_memory, more.full_key_memory) {

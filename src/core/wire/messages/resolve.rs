@@ -66,9 +66,11 @@ impl Resolve for Payload {
             Payload::Request(_) | Payload::Response(_) => Ok(()),
             // The `Store` inside is resolved when it is unwrapped, after it has been passed on.
             Payload::Relay(_) | Payload::Relayed(_) => Ok(()),
-            Payload::Publish(_) | Payload::Activity(_) | Payload::Wait(_) | Payload::Time(_) => {
-                Ok(())
-            }
+            Payload::Publish(_)
+            | Payload::Activity(_)
+            | Payload::Wait(_)
+            | Payload::Time(_)
+            | Payload::Copy(_) => Ok(()),
         }
     }
 }

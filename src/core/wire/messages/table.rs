@@ -218,7 +218,9 @@ impl Request {
                 SettingChange::SetPolicy { .. } | SettingChange::Events { .. } => {
                     Some("send keyspace notifications")
                 }
-                SettingChange::UnsetPolicy { .. } | SettingChange::Copies(_) => None,
+                SettingChange::UnsetPolicy { .. }
+                | SettingChange::CopyRate(_)
+                | SettingChange::Copies(_) => None,
             },
             Request::Get(_) | Request::Put(_) | Request::Question(_) | Request::Cluster(_) => None,
         }
@@ -290,6 +292,9 @@ impl Request {
             }
             Request::Cluster(ClusterRequest::HistoryBytes) => {
                 Some(protocol(Feature::History.protocol(), "show the size of its history"))
+            }
+            Request::Cluster(ClusterRequest::Change(SettingChange::CopyRate(_))) => {
+                Some(switch(Feature::Copying, "limit the copy rate"))
             }
             Request::Cluster(ClusterRequest::EarliestClock) => {
                 Some(protocol(Feature::Handover.protocol(), "tell the time of the slowest clock"))
@@ -597,6 +602,7 @@ impl HeaderSpec {
             | Kind::CommandBatch
             | Kind::ReplyBatch
             | Kind::Time
+            | Kind::Copy
             | Kind::Activity
             | Kind::Control
             | Kind::Datagram => None,
@@ -757,6 +763,7 @@ impl Payload {
                     if batch.owed_to.is_some() { EpochRule::ReplicaSet } else { EpochRule::Fenced };
                 LaneSpec::new(Some(&batch.key), epoch, Traffic::Requests)
             }
+            Payload::Copy(_) => LaneSpec::new(None, EpochRule::Ring, Traffic::AntiEntropy),
             Payload::Wait(_) | Payload::Time(_) | Payload::Batched(_) => {
                 LaneSpec::new(None, EpochRule::Ring, Traffic::Requests)
             }

@@ -19,7 +19,8 @@ const STALLS = ['slow-disk', 'hung-disk', 'failing-disk', 'stalled-shard', 'stal
 export function rebalancing({ sentences, moves }) {
   const found = [...moves, ...sentences].map((text) => /Rebalancing replicas: (\d+) of (\d+) done.*/.exec(text)).find(Boolean);
   if (!found) return undefined;
-  return html('label', { class: 'card row' }, found[0], html('progress', { value: found[1], max: found[2] }));
+  const percent = /\((\d+) %\)/.exec(found[0]);
+  return html('label', { class: 'card row' }, found[0], html('progress', percent ? { value: percent[1], max: '100' } : { value: found[1], max: found[2] }));
 }
 
 /** @type {(a: {zone: string, name: string}, b: {zone: string, name: string}) => number} */

@@ -72,6 +72,7 @@ pub(super) fn vote() -> ControlMessage {
         policies: Default::default(),
         placement: Default::default(),
         restores: Vec::new(),
+        copy_rate: None,
         protocol: 0,
     };
     let after = RingId { cluster: ring.cluster, lineage: 0, epoch: Epoch(1), hash: 0xbeef };

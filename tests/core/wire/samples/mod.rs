@@ -80,6 +80,12 @@ pub fn sample(kind: Kind) -> Sample {
         Kind::Confirmed => batched::confirmed(),
         Kind::CommandBatch => batched::commands(),
         Kind::ReplyBatch => batched::replies(),
+        Kind::Copy => Sample {
+            spoken: Spoken::Payload(framed(Payload::Copy(ringdove::wire::CopyMessage::Offer(
+                ringdove::wire::Offer { id: 7, bytes: 70_000, dots: Some(vec![(5, 3)]) },
+            )))),
+            fields: Vec::new(),
+        },
         Kind::Time => Sample {
             spoken: Spoken::Payload(framed(Payload::Time(ringdove::wire::Time(1_700_000_000_000)))),
             fields: Vec::new(),

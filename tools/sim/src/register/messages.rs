@@ -73,6 +73,7 @@ pub(super) fn founding_ring(ids: &[NodeId]) -> Ring {
         policies: Default::default(),
         placement: Default::default(),
         restores: Vec::new(),
+        copy_rate: None,
         protocol: 0,
     }
 }

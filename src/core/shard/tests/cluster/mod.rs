@@ -150,6 +150,7 @@ impl Cluster {
             policies: plan.policies.clone(),
             placement: Default::default(),
             restores: Vec::new(),
+            copy_rate: None,
             ..ring_of((1..=plan.nodes).map(member))
         };
         if plan.is_routing {

@@ -60,6 +60,8 @@ impl History {
         // The model answers each request in the step in which it arrives.
         plan.config.reconnect_wait = Duration::ZERO;
         plan.config.anti_entropy_interval = Duration::from_secs(1);
+        plan.config.slow_peer_factor = 1;
+        plan.config.range_context_keys_min = usize::MAX;
         plan.config.page_bytes = [200, 400, 1 << 20, 1 << 20][rng.random_range(0..4)];
         plan.config.frame_values_max = [100, 1 << 20, 1 << 20][rng.random_range(0..3)];
         plan.config.delete_log_max = [1, 1 << 18][rng.random_range(0..2)];

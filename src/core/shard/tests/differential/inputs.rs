@@ -432,6 +432,7 @@ impl ClusterModel {
             Payload::Publish(_) | Payload::Activity(_) => {
                 unreachable!("only the server sends these")
             }
+            Payload::Copy(_) => unreachable!("the model's frames are small"),
             Payload::Time(_) => unreachable!("the model keeps no history"),
             Payload::WriteBatch(_) | Payload::Batched(_) => {
                 unreachable!("the model's clients send no commands")

@@ -288,6 +288,7 @@ impl ShardModel {
         for put in self.puts.iter_mut().filter(|put| put.id == Some(id)) {
             put.standing.remove(&member);
         }
+        self.exchanges.retain(|other, exchange| *other != id || exchange.peer != member);
         if self.deliveries.get(&id).is_some_and(|(to, _, _)| *to == member) {
             self.deliveries.remove(&id);
         }

@@ -69,7 +69,7 @@ use crate::key::Key;
 use crate::ring::{Slot, Token};
 use crate::storage::{HintId, RangeContext, ValuePointer};
 
-pub(in crate::storage) use read::{Records, decode_value, is_intact};
+pub(in crate::storage) use read::{Records, decode_value, decode_value_with, is_intact};
 pub(in crate::storage) use short::ShortRecord;
 pub(in crate::storage) use write::{EntryDots, RecordWriter, ValueSpan, put_value};
 

@@ -28,12 +28,20 @@ pub(in crate::storage) fn is_intact(bytes: &[u8]) -> bool {
 
 /// Verifies and decodes the bytes that a [`ValuePointer`] covers.
 pub(in crate::storage) fn decode_value(bytes: &[u8]) -> Result<Value, Malformed> {
+    decode_value_with(bytes, Value::decode)
+}
+
+/// The same with another decoder for what follows the checksum.
+pub(in crate::storage) fn decode_value_with(
+    bytes: &[u8],
+    decode: impl FnOnce(&mut Reader<'_>) -> Result<Value, Malformed>,
+) -> Result<Value, Malformed> {
     let mut reader = Reader::new(bytes);
     reader.u32_le()?;
     if !is_intact(bytes) {
         return Err(Malformed("the value does not match its checksum"));
     }
-    let value = Value::decode(&mut reader)?;
+    let value = decode(&mut reader)?;
     reader.finish()?;
     Ok(value)
 }

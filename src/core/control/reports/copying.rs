@@ -1,0 +1,135 @@
+//! Puts the progress of copies into words: their bytes, their rate, what limits it, and why one is stuck.
+//!
+//! The shards measure all that, and report it when a client asks. Not here: the count of the replicas
+//! that have moved (`ring_analysis`).
+
+use std::time::Duration;
+
+use crate::control::core::Core;
+use crate::control::gossip::Membership;
+use crate::control::local_node::notice::{Notice, Severity};
+use crate::control::problems::{Found, Problem};
+use crate::control::ring_analysis::progress_estimate::roughly;
+use crate::ring::MemberNumber;
+use crate::wire::{CopyLimit, CopyProgress, StuckCause, StuckCopy};
+
+/// About the time that the steps of the ring take after the last byte.
+const LAST_STEPS: Duration = Duration::from_secs(1);
+
+/// A size with a binary unit: `312 bytes`, `4.0 KiB`, `1.2 MiB`.
+pub fn size(bytes: u64) -> String {
+    const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
+    match bytes {
+        1 => return "1 byte".to_owned(),
+        0 | 2..1000 => return format!("{bytes} bytes"),
+        1000..1024 => return format!("1,{:03} bytes", bytes - 1000),
+        _ => {}
+    }
+    let mut amount = bytes as f64 / 1024.0;
+    let mut unit = 0;
+    while amount >= 1024.0 && unit + 1 < UNITS.len() {
+        amount /= 1024.0;
+        unit += 1;
+    }
+    format!("{amount:.1} {}", UNITS[unit])
+}
+
+fn copies(core: &Core) -> impl Iterator<Item = (MemberNumber, &CopyProgress)> {
+    core.recovering.iter().map(|(member, it)| (*member, &it.copy))
+}
+
+/// The rate of all members, and what limits the one that will take longest.
+fn pace(core: &Core, members: &Membership) -> Option<String> {
+    let running = || copies(core).filter(|(_, it)| it.rate > 0);
+    let (slowest, copy) = running().max_by_key(|(_, it)| (it.left() / it.rate, it.rate))?;
+    let name = members.name_of(slowest);
+    let limit = match copy.limit {
+        CopyLimit::Network => format!("the link to {name} or its busy sources"),
+        CopyLimit::SourceDisk => "the disks of the sources".to_owned(),
+        CopyLimit::Processor => format!("the processor of {name}"),
+        CopyLimit::Disk => format!("the disk of {name}"),
+        CopyLimit::Clients => format!("the latency of {name}'s clients"),
+        CopyLimit::Setting => "the cluster's copy rate".to_owned(),
+    };
+    Some(format!("at {}/s, limited by {limit}", size(running().map(|(_, it)| it.rate).sum())))
+}
+
+/// The bytes of a rebalancing and the time that is left, as the end of a sentence. `None` if the members
+/// report no bytes.
+pub(super) fn outlook(core: &Core, members: &Membership) -> Option<String> {
+    let copied: u64 = copies(core).map(|(_, it)| it.copied.max(it.held)).sum();
+    let left: u64 = copies(core).map(|(_, it)| it.left()).sum();
+    let percent = (100 * u128::from(copied)).checked_div((copied + left).into())?;
+    let bytes = format!("{} of {} ({percent} %)", size(copied), size(copied + left));
+    if copies(core).any(|(_, it)| it.stuck.is_some()) {
+        return Some(format!("stuck at {bytes}; `ringdove doctor` says why"));
+    }
+    let Some(pace) = pace(core, members) else { return Some(format!("{bytes}, no estimate yet")) };
+    // A member that has not begun yet will probably be as fast as the others.
+    let usual = copies(core).map(|(_, it)| it.rate).max().unwrap_or(1);
+    let seconds =
+        copies(core).map(|(_, it)| it.left() / if it.rate > 0 { it.rate } else { usual }).max();
+    Some(format!(
+        "{bytes} {pace}, about {} left",
+        roughly(Duration::from_secs(seconds.unwrap_or(0)) + LAST_STEPS)
+    ))
+}
+
+/// A sentence about the members that copy writes which they have missed.
+pub(super) fn catching_up(core: &Core, members: &Membership) -> Option<String> {
+    let behind = core.recovering.values().filter(|it| it.slots > 0 || it.behind > 0);
+    let copied = behind.map(|it| it.copy.copied).reduce(u64::saturating_add)?;
+    Some(format!("Catching up: {} copied {}.", size(copied), pace(core, members)?))
+}
+
+/// One problem for each member whose copy is stuck. That members are down is reported elsewhere.
+pub(super) fn problems<'a>(
+    core: &'a Core,
+    members: &'a Membership,
+) -> impl Iterator<Item = Found> + 'a {
+    copies(core).filter_map(|(member, copy)| {
+        let StuckCopy { cause, seconds } = copy.stuck?;
+        let name = members.name_of(member);
+        let (why, remedy) = match cause {
+            StuckCause::NoSource if members.others.values().any(|it| !it.usable()) => return None,
+            StuckCause::NoSource => (
+                "it reaches too few replicas that have all of the data".to_owned(),
+                format!("Run `ringdove doctor` on {name}."),
+            ),
+            StuckCause::Broken(source) | StuckCause::Silent(source) if !members.is_up(source) => {
+                return None;
+            }
+            StuckCause::Broken(source) => (
+                format!(
+                    "its connection to {} has broken, or that member declines",
+                    members.name_of(source)
+                ),
+                "Check the logs of both members.".to_owned(),
+            ),
+            StuckCause::Silent(source) => (
+                format!("{} does not answer its requests for data", members.name_of(source)),
+                "Check that member's disk, and the link between the two.".to_owned(),
+            ),
+            StuckCause::Unreadable(source) => (
+                format!("{} cannot read a value from its disk", members.name_of(source)),
+                "Check that member's log and disk.".to_owned(),
+            ),
+            StuckCause::Fsync => (
+                "its disk does not finish an fsync".to_owned(),
+                format!("Check the disk of {name}."),
+            ),
+            StuckCause::NoRoom => (
+                "its disk is full or has failed".to_owned(),
+                format!("Free space on {name}, or cancel the change: `ringdove abort`."),
+            ),
+        };
+        let fact = format!(
+            "The copy to {name} has been stuck for {}: {why}.",
+            roughly(Duration::from_secs(seconds))
+        );
+        let notice = Notice::new("copy-stuck", Severity::Bad, fact)
+            .effect("It goes on by itself once the cause is gone.")
+            .remedy(remedy);
+        Some(Problem::Notice(notice).of_member(member))
+    })
+}

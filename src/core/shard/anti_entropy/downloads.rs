@@ -1,0 +1,256 @@
+//! Fetches the large frames that peers have offered, piece by piece and one after the other.
+//!
+//! Invariant: a frame is handled only when it is whole, and then like any other. Not here: the sender
+//! (`core::offers`), and when the next piece may be requested (`pull`).
+
+use std::collections::BTreeMap;
+
+use bytes::{Bytes, BytesMut};
+
+use super::AntiEntropy;
+use crate::causality::{Actor, Dot};
+use crate::ring::MemberNumber;
+use crate::shard::core::Core;
+use crate::shard::flow_control::copy_flow::CopiedBytes;
+use crate::shard::in_flight::continuations::AfterFsync;
+use crate::shard::in_flight::waiting::Waiting;
+use crate::shard::replies::Head;
+use crate::wire::{
+    CopyMessage, Decline, FRAME_BYTES_MAX, Frame, Offer, Payload, PeerMessage, StuckCause,
+};
+
+/// The sender of an offer, and the offer's ID.
+type DownloadId = (MemberNumber, u64);
+
+/// A frame that is being fetched, or waits for its turn.
+#[derive(Debug)]
+struct Download {
+    head: Head,
+    offer: Offer,
+    requested: u32,
+    received: u32,
+    /// The pieces so far, by their offsets.
+    pieces: BTreeMap<u32, Bytes>,
+}
+
+/// A request for a piece.
+#[derive(Debug)]
+pub(in crate::shard) struct PieceRequest {
+    download: DownloadId,
+    offset: u32,
+    bytes: u32,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::shard) struct Downloads {
+    open: BTreeMap<DownloadId, Download>,
+    /// Those with pieces that have not been requested, in turn.
+    turns: std::collections::VecDeque<DownloadId>,
+    pub(in crate::shard) requests: Waiting<PieceRequest>,
+    /// Whether the frame that is being handled was counted as its pieces arrived.
+    pub(in crate::shard) is_counted: bool,
+}
+
+impl Downloads {
+    pub(super) fn has_unrequested(&self) -> bool {
+        !self.turns.is_empty()
+    }
+
+    /// Whether the page of an exchange is being fetched.
+    pub(super) fn has_page_of(&self, exchange: u64) -> bool {
+        self.open.values().any(|it| it.head.request == exchange)
+    }
+
+    /// The bytes of unfinished frames that have arrived for a class of slots.
+    pub(super) fn received(&self, class: u16, classes: u16) -> u64 {
+        self.open
+            .values()
+            .filter(|it| it.head.slot.shard(classes) == class)
+            .map(|it| u64::from(it.received))
+            .sum()
+    }
+
+    pub(super) fn on_lane_lost(&mut self, member: MemberNumber) {
+        self.open.retain(|(from, _), _| *from != member);
+    }
+}
+
+impl AntiEntropy {
+    pub(in crate::shard) fn on_offer(
+        &mut self,
+        core: &mut Core,
+        from: MemberNumber,
+        head: Head,
+        offer: Offer,
+    ) {
+        let id = (from, offer.id);
+        if self.downloads.open.contains_key(&id)
+            || !(1..=FRAME_BYTES_MAX).contains(&(offer.bytes as usize))
+        {
+            return;
+        }
+        let exchange = self.exchanges.get(head.request).filter(|it| it.peer == from);
+        match exchange.is_some_and(|it| it.is_urgent) {
+            true => self.downloads.turns.push_front(id),
+            false => self.downloads.turns.push_back(id),
+        }
+        if exchange.is_some() {
+            self.note_page_size(offer.bytes.into());
+            super::pull::on_answer(core, head.request, 0);
+        }
+        self.downloads.open.insert(
+            id,
+            Download { head, offer, requested: 0, received: 0, pieces: BTreeMap::new() },
+        );
+        self.pull_more(core);
+    }
+
+    /// Requests the next piece, of at most this size, unless its frame is no longer needed.
+    pub(super) fn request_piece(&mut self, core: &mut Core, most: u32) {
+        let Some(id @ (from, offer)) = self.downloads.turns.pop_front() else { return };
+        let Some(download) = self.downloads.open.get_mut(&id) else { return };
+        let head = download.head;
+        let is_needed = match &download.offer.dots {
+            None => self.exchanges.has(head.request),
+            Some(dots) => !answer_without_delta(core, from, head, dots),
+        };
+        if !is_needed {
+            self.downloads.open.remove(&id);
+            return core.send(from, head, CopyMessage::Unwanted(offer));
+        }
+        let offset = download.requested;
+        let bytes = most.min(download.offer.bytes - offset);
+        download.requested += bytes;
+        if download.requested < download.offer.bytes {
+            self.downloads.turns.push_front(id);
+        }
+        let request = core.ids.draw();
+        super::pull::on_request(core, request, from, bytes.into());
+        self.downloads.requests.insert(
+            request,
+            core.now.elapsed + core.config.ask_timeout,
+            0,
+            PieceRequest { download: id, offset, bytes },
+        );
+        core.send(
+            from,
+            Head::slot(head.slot, request),
+            CopyMessage::Wanted { offer, offset, bytes },
+        );
+    }
+
+    /// Adds a piece to its frame. Returns the frame if it is whole.
+    pub(in crate::shard) fn on_piece(
+        &mut self,
+        core: &mut Core,
+        from: MemberNumber,
+        head: Head,
+        piece: Bytes,
+    ) -> Option<Frame<Payload>> {
+        self.downloads.requests.get(head.request).filter(|it| it.download.0 == from)?;
+        let request = self.downloads.requests.take(head.request)?;
+        if piece.len() != request.bytes as usize {
+            self.piece_lost(core, head.request, request, from);
+            return None;
+        }
+        self.downloads.requests.remove(head.request);
+        let bytes = u64::from(request.bytes);
+        super::pull::on_answer(core, head.request, bytes);
+        let download = self.downloads.open.get_mut(&request.download)?;
+        match download.offer.dots {
+            None => core.count_copied(CopiedBytes { all: bytes, values: bytes }),
+            Some(_) => {
+                core.copying.on_hint(core.now.elapsed, bytes);
+                core.copying.meter.on_copied(
+                    core.now.elapsed,
+                    core.load_shedder.worked,
+                    CopiedBytes { all: bytes, values: bytes },
+                );
+            }
+        }
+        download.received += request.bytes;
+        download.pieces.insert(request.offset, piece);
+        if download.received < download.offer.bytes {
+            return None;
+        }
+        let mut whole = BytesMut::with_capacity(download.received as usize);
+        self.downloads
+            .open
+            .remove(&request.download)?
+            .pieces
+            .into_values()
+            .for_each(|piece| whole.extend_from_slice(&piece));
+        match Frame::<PeerMessage>::split(&mut whole) {
+            // The sender has checked with each piece that a page may still name its ring.
+            Ok(Some(frame)) if frame.message.is_bulk() => {
+                Some(Frame { epoch: head.epoch, ..frame.map(Payload::Peer) })
+            }
+            _ => {
+                log::warn!("member {from} has offered an invalid frame");
+                None
+            }
+        }
+    }
+
+    /// Gives up the frame of a piece if that was requested from this member.
+    pub(in crate::shard) fn piece_lost(
+        &mut self,
+        core: &mut Core,
+        id: u64,
+        request: PieceRequest,
+        from: MemberNumber,
+    ) {
+        if request.download.0 != from {
+            return self.downloads.requests.restore(id, request);
+        }
+        self.downloads.requests.remove(id);
+        core.copying.window.cancel(id);
+        let download = self.downloads.open.remove(&request.download);
+        if let Some(id) = download.map(|it| it.head.request)
+            && let Some(exchange) = self.exchanges.take(id)
+        {
+            self.exchange_lost(core, id, exchange, from);
+        }
+        self.pull_more(core);
+    }
+
+    pub(in crate::shard) fn on_piece_timer(
+        &mut self,
+        core: &mut Core,
+        id: u64,
+        request: PieceRequest,
+    ) {
+        let from = request.download.0;
+        if let Some(deadline) = super::pull::later_deadline(core, id) {
+            self.downloads.requests.rearm(id, deadline);
+            return self.downloads.requests.restore(id, request);
+        }
+        core.copying.window.on_timeout(id);
+        super::pull::note_failure(core, StuckCause::Silent(from));
+        self.piece_lost(core, id, request, from);
+    }
+}
+
+/// Answers the sender of a delta if its bytes would make no difference. Returns whether it does.
+fn answer_without_delta(
+    core: &mut Core,
+    from: MemberNumber,
+    head: Head,
+    dots: &[(u64, u64)],
+) -> bool {
+    let clock = core.store.clock(head.slot);
+    if !core.view.as_ref().is_some_and(|view| view.takes(head.slot)) {
+        core.send(from, head, PeerMessage::Declined(Decline::NotMine));
+    } else if !core.disk_has_room() {
+        core.send(from, head, PeerMessage::Declined(Decline::Full));
+    } else if dots
+        .iter()
+        .all(|(actor, counter)| clock.names(Dot::new(Actor::from_bits(*actor), *counter)))
+    {
+        // A page or another fallback has brought the write already.
+        core.when_synced(AfterFsync::Stored(from, head));
+    } else {
+        return false;
+    }
+    true
+}

@@ -1,0 +1,245 @@
+//! The limits on the data that a shard copies from its peers, and the record of how that goes.
+//!
+//! The `window` protects all that lies between a request and its answer. The limits here cover the
+//! rest: the operator's rate, and this node's disk, which no page waits for.
+//!
+//! Invariant: each limit only delays the next request. Not here: what is copied (`anti_entropy`).
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::window::Window;
+use crate::wire::{CopyLimit, CopyProgress, StuckCause, StuckCopy};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// By how much copied data may make an fsync longer.
+const FSYNC_TARGET: Duration = Duration::from_millis(100);
+
+/// The least, the first and the highest limit on copied bytes that are not fsynced.
+const UNSYNCED_BYTES_MIN: u64 = 256 << 10;
+const UNSYNCED_BYTES_FIRST: u64 = 4 << 20;
+const UNSYNCED_BYTES_MAX: u64 = 128 << 20;
+
+/// From this many bytes of hints in a second, fallbacks are taken to deliver a backlog.
+const HINT_BACKLOG_BYTES: u64 = 8 << 10;
+
+/// The rate is the mean over about this many seconds.
+const SAMPLES_MAX: usize = 10;
+
+/// A copy is stuck after this time without progress, and has ended after this time without work.
+const STUCK_TIME: Duration = Duration::from_secs(30);
+const END_TIME: Duration = Duration::from_secs(5);
+
+/// A shard that works for this share of its time is limited by its processor.
+const BUSY_SHARE: f64 = 0.6;
+
+/// Spaces bytes out so that they keep to a rate.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct RateLimit {
+    /// When the bytes so far have been paid for.
+    pub(in crate::shard) free_at: Duration,
+}
+
+impl RateLimit {
+    /// Charges bytes, or refunds them. `rate` is in bytes per second, if there is a limit.
+    pub(in crate::shard) fn charge(&mut self, now: Duration, rate: Option<u64>, bytes: i64) {
+        // A little unused time carries over, because timers fire late.
+        let from = self.free_at.max(now.saturating_sub(SECOND / 10)).as_secs_f64();
+        self.free_at = rate.map_or(Duration::ZERO, |rate| {
+            Duration::from_secs_f64((from + bytes as f64 / rate as f64).max(0.0))
+        });
+    }
+}
+
+/// Limits the copied bytes that wait for an fsync, so that those of clients do not wait long.
+#[derive(Debug)]
+pub(in crate::shard) struct DiskBacklog {
+    bytes: u64,
+    bytes_max: u64,
+    /// When the fsync in flight was requested, and for how many bytes.
+    fsync: Option<(Duration, u64)>,
+    fastest: Duration,
+}
+
+impl DiskBacklog {
+    pub(in crate::shard) fn is_full(&self) -> bool {
+        self.bytes >= self.bytes_max
+    }
+
+    /// Notes staged bytes. Returns whether the caller must request an fsync.
+    pub(in crate::shard) fn add(&mut self, now: Duration, bytes: u64) -> bool {
+        self.bytes += bytes;
+        let is_due = self.fsync.is_none() && self.bytes >= self.bytes_max / 2;
+        if is_due {
+            self.fsync = Some((now, self.bytes));
+        }
+        is_due
+    }
+
+    pub(in crate::shard) fn on_fsync(&mut self, now: Duration) {
+        let Some((at, bytes)) = self.fsync.take() else { return };
+        self.bytes -= bytes;
+        self.fastest = self.fastest.min(now - at);
+        let ratio = (self.fastest + FSYNC_TARGET).div_duration_f64(now - at).clamp(0.5, 1.5);
+        self.bytes_max =
+            ((self.bytes_max as f64 * ratio) as u64).clamp(UNSYNCED_BYTES_MIN, UNSYNCED_BYTES_MAX);
+    }
+}
+
+/// The size of copied data.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in crate::shard) struct CopiedBytes {
+    /// The keys, dots and values.
+    pub(in crate::shard) all: u64,
+    /// The values with their metadata, which is what a store counts for each slot.
+    pub(in crate::shard) values: u64,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Sample {
+    at: Duration,
+    copied: u64,
+    /// For how long the shard had worked in all.
+    worked: Duration,
+}
+
+/// Measures the current copy.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct Meter {
+    copied: CopiedBytes,
+    samples: VecDeque<Sample>,
+    /// What has delayed a request last, and until when that counts.
+    limit: Option<(CopyLimit, Duration)>,
+    /// The slots that were left to copy in the last round.
+    slots_left: usize,
+    had_work_at: Duration,
+    progressed_at: Duration,
+    /// Why a request has failed since then.
+    pub(in crate::shard) failure: Option<StuckCause>,
+}
+
+impl Meter {
+    pub(in crate::shard) fn on_copied(
+        &mut self,
+        now: Duration,
+        worked: Duration,
+        bytes: CopiedBytes,
+    ) {
+        if self.samples.back().is_none_or(|last| now >= last.at + SECOND) {
+            self.samples.push_back(Sample { at: now, copied: self.copied.all, worked });
+            if self.samples.len() > SAMPLES_MAX {
+                self.samples.pop_front();
+            }
+        }
+        self.copied.all += bytes.all;
+        self.copied.values += bytes.values;
+        self.had_work_at = now;
+        self.progressed_at = now;
+        self.failure = None;
+    }
+
+    /// Notes what holds the copy back until about this time.
+    pub(in crate::shard) fn on_limit(&mut self, limit: CopyLimit, until: Duration) {
+        if self.limit.is_none_or(|(last, counts_until)| limit >= last || until >= counts_until) {
+            self.limit = Some((limit, until + SECOND));
+        }
+    }
+
+    /// Notes how many slots are left to copy.
+    pub(in crate::shard) fn on_round(&mut self, now: Duration, slots_left: usize) {
+        if slots_left > 0 {
+            self.had_work_at = now;
+        } else if now >= self.had_work_at + END_TIME {
+            *self = Meter::default();
+        }
+        if std::mem::replace(&mut self.slots_left, slots_left) != slots_left || slots_left == 0 {
+            self.progressed_at = now;
+        }
+    }
+
+    /// The figures of the copy, apart from the bytes that it has yet to bring.
+    pub(in crate::shard) fn progress(&self, now: Duration, worked: Duration) -> CopyProgress {
+        let first = self.samples.front().filter(|first| now >= first.at + SECOND / 2);
+        let is_busy = first.is_some_and(|first| {
+            (worked - first.worked).div_duration_f64(now - first.at) >= BUSY_SHARE
+        });
+        let held_by = self.limit.filter(|(_, until)| now < *until).map(|(limit, _)| limit);
+        let idle = now.saturating_sub(self.progressed_at);
+        let is_stuck =
+            self.slots_left > 0 && idle >= STUCK_TIME && held_by != Some(CopyLimit::Setting);
+        CopyProgress {
+            copied: self.copied.all,
+            copied_values: self.copied.values,
+            rate: first.map_or(0, |first| {
+                ((self.copied.all - first.copied) as f64 / (now - first.at).as_secs_f64()) as u64
+            }),
+            limit: held_by.max(is_busy.then_some(CopyLimit::Processor)).unwrap_or_default(),
+            stuck: is_stuck.then(|| StuckCopy {
+                cause: self.failure.unwrap_or(StuckCause::NoSource),
+                seconds: idle.as_secs(),
+            }),
+            ..CopyProgress::default()
+        }
+    }
+}
+
+/// The flow of copied data into one shard.
+#[derive(Debug)]
+pub(in crate::shard) struct CopyFlow {
+    pub(in crate::shard) window: Window,
+    pub(in crate::shard) rate: RateLimit,
+    pub(in crate::shard) disk: DiskBacklog,
+    pub(in crate::shard) meter: Meter,
+    /// Runs ahead of the time while hints arrive faster than [`HINT_BACKLOG_BYTES`] a second.
+    hints: RateLimit,
+}
+
+impl CopyFlow {
+    pub(in crate::shard) fn new(shards: u16) -> Self {
+        CopyFlow {
+            window: Window::new(shards),
+            rate: RateLimit::default(),
+            disk: DiskBacklog {
+                bytes: 0,
+                bytes_max: UNSYNCED_BYTES_FIRST,
+                fsync: None,
+                fastest: Duration::MAX,
+            },
+            meter: Meter::default(),
+            hints: RateLimit::default(),
+        }
+    }
+
+    pub(in crate::shard) fn on_hint(&mut self, now: Duration, bytes: u64) {
+        self.hints.charge(now, Some(HINT_BACKLOG_BYTES), bytes as i64);
+        self.hints.free_at = self.hints.free_at.min(now + 2 * SECOND);
+    }
+
+    /// Whether fallbacks are delivering many hints to this shard.
+    pub(in crate::shard) fn receives_hints(&self, now: Duration) -> bool {
+        self.hints.free_at > now + SECOND
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_disk_is_given_as_much_as_it_fsyncs_in_a_moment() {
+        const DISK_BYTES_PER_SECOND: f64 = 10e6;
+        let mut disk = CopyFlow::new(1).disk;
+        let mut now = Duration::ZERO;
+        for _ in 0..100 {
+            while !disk.add(now, 10_000) {}
+            let took = Duration::from_secs_f64(disk.bytes as f64 / DISK_BYTES_PER_SECOND);
+            while !disk.is_full() {
+                disk.add(now, 10_000);
+            }
+            assert!(took < SECOND / 2, "{took:?}");
+            now += took;
+            disk.on_fsync(now);
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! The messages that copy large frames in pieces, and that report on a copy. Since protocol 10.
+//!
+//! ```text
+//!   Offer   a page or a delta is too large to be sent at once ─▶
+//!           ◀─ Wanted  some of its bytes, whenever the receiver's window has room
+//!   Piece   those bytes ─▶
+//! ```
+//!
+//! Not here: pages themselves (`peer`), and who sends these messages when (`shard`).
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::ring::{MemberNumber, Token};
+
+/// A message about copied data.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopyMessage {
+    /// Stands in for a large frame, and has its header. It is repeated until the frame is fetched.
+    Offer(Offer),
+    /// Asks for a piece of an offered frame.
+    Wanted {
+        /// The ID of the offer.
+        offer: u64,
+        /// Where the piece begins.
+        offset: u32,
+        /// Its length.
+        bytes: u32,
+    },
+    /// Answers `Wanted`. It is empty if the offer no longer stands.
+    Piece(Bytes),
+    /// Says that the frame of the offer with this ID is not needed.
+    Unwanted(u64),
+    /// Precedes the answer to a `Count` for `status`: what a shard knows of each member's copy.
+    Progress(Vec<(MemberNumber, CopyProgress)>),
+}
+
+/// A large frame that its receiver can fetch.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Offer {
+    /// A number that the sender uses for no other offer.
+    pub id: u64,
+    /// The length of the frame.
+    pub bytes: u32,
+    /// For a delta, the actor and the counter of each dot. `None` for a page.
+    pub dots: Option<Vec<(u64, u64)>>,
+}
+
+/// How large the answer to an `Ask` should be. The body of that has no room for new fields, so this
+/// travels in the header's token, which earlier releases leave at 0 and do not read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PageLimits {
+    /// The target size of the page.
+    pub page_bytes: u32,
+    /// A larger page is offered.
+    pub frame_bytes: u32,
+}
+
+impl PageLimits {
+    /// The token of a page for which its sender had to wait for the disk.
+    pub const WAITED_FOR_DISK: Token = Token(1);
+
+    /// The limits in the token of an `Ask`, if it has any.
+    pub fn of(token: Token) -> Option<Self> {
+        (token.0 != 0).then_some(PageLimits {
+            page_bytes: (token.0 >> 32) as u32,
+            frame_bytes: token.0 as u32,
+        })
+    }
+
+    /// The token with these limits.
+    pub fn token(self) -> Token {
+        Token(u64::from(self.page_bytes) << 32 | u64::from(self.frame_bytes))
+    }
+}
+
+/// What keeps a copy from being faster. Of several, the last is reported.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum CopyLimit {
+    /// The delay of the answers, for none of the other reasons.
+    #[default]
+    Network,
+    /// The disks of the sources.
+    SourceDisk,
+    /// The receiver's processor.
+    Processor,
+    /// The receiver's disk.
+    Disk,
+    /// The latency of the receiver's clients.
+    Clients,
+    /// The cluster's copy rate.
+    Setting,
+}
+
+/// Why a copy makes no progress. Of several, the last is reported.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum StuckCause {
+    /// The replicas that it needs are down, or are catching up themselves.
+    NoSource,
+    /// The connection to this source keeps breaking, or the source declines.
+    Broken(MemberNumber),
+    /// This source does not answer.
+    Silent(MemberNumber),
+    /// This source cannot read a value.
+    Unreadable(MemberNumber),
+    /// The receiver's disk does not finish an fsync.
+    Fsync,
+    /// The receiver cannot store more.
+    NoRoom,
+}
+
+/// A copy that makes no progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct StuckCopy {
+    /// Why not.
+    pub cause: StuckCause,
+    /// For how long it has made none.
+    pub seconds: u64,
+}
+
+/// A part of what is known about the data that one member copies. The parts of all shards add up.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CopyProgress {
+    /// The bytes of values that the sources have in the partitions which the member is getting.
+    pub owed: u64,
+    /// The bytes of values that it has in those itself.
+    pub held: u64,
+    /// The bytes that it has copied since it began.
+    pub copied: u64,
+    /// How many of those are values.
+    pub copied_values: u64,
+    /// The recent bytes per second.
+    pub rate: u64,
+    /// What keeps the rate from being higher.
+    pub limit: CopyLimit,
+    /// Whether it makes no progress.
+    pub stuck: Option<StuckCopy>,
+}
+
+impl CopyProgress {
+    /// Adds another shard's part.
+    pub fn add(&mut self, more: &CopyProgress) {
+        self.owed = self.owed.saturating_add(more.owed);
+        self.held = self.held.saturating_add(more.held);
+        self.copied = self.copied.saturating_add(more.copied);
+        self.copied_values = self.copied_values.saturating_add(more.copied_values);
+        self.rate = self.rate.saturating_add(more.rate);
+        self.limit = self.limit.max(more.limit);
+        self.stuck = self.stuck.max(more.stuck);
+    }
+
+    /// About how many bytes are left to copy. Keys are assumed to take the same share as so far.
+    pub fn left(&self) -> u64 {
+        let with_keys = if self.copied_values == 0 {
+            1.0
+        } else {
+            self.copied as f64 / self.copied_values as f64
+        };
+        (self.owed.saturating_sub(self.held) as f64 * with_keys) as u64
+    }
+}
