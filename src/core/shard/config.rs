@@ -124,7 +124,7 @@ pub struct ShardConfig {
 
     /// How often all stored values are read to detect corruption.
     pub scrub_interval: Duration,
-    /// How many bytes the scrubber reads in each round of anti-entropy.
+    /// The lowest pace of the scrubber, in bytes per second. Each key counts as a page of the disk.
     pub scrub_bytes: u64,
 
     /// The time between two steps of the scan for actor IDs that the ring has not retired.

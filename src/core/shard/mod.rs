@@ -310,6 +310,7 @@ impl Shard {
             pull,
             self.anti_entropy.next_trim(),
             self.core.offers.next_deadline(),
+            self.scrub.next_deadline(),
             look,
             compaction,
             removal,
@@ -387,6 +388,16 @@ impl Shard {
             hits: stats.hits,
             misses: stats.misses,
         }
+    }
+
+    /// How far the scrub and the compaction have got, for the next process.
+    pub fn save_upkeep(&self) -> Option<Vec<u8>> {
+        self.scrub.save(&self.core)
+    }
+
+    /// Goes on from [`Shard::save_upkeep`]. Must be called before the first event.
+    pub fn restore_upkeep(&mut self, now: Now, saved: &[u8]) {
+        self.scrub.restore(&mut self.core, now, saved);
     }
 
     /// The feed's journal for the next process, if one is kept. No event may follow.

@@ -21,4 +21,5 @@ pub(super) mod revoked;
 pub(super) mod segment_worker;
 pub(super) mod standalone;
 pub(super) mod syncer;
+pub(super) mod upkeep_file;
 pub(super) mod watchdog;

@@ -37,6 +37,7 @@ use super::turn::Turn;
 use crate::resp::{self, Switches, Topology};
 use crate::server::data::journal_file;
 use crate::server::data::pool::Pool;
+use crate::server::data::upkeep_file::UpkeepFile;
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::hot_keys::Sampler;
@@ -91,6 +92,7 @@ pub(in crate::server) struct Driver {
     pub(in crate::server) drain_guard: Option<DrainGuard>,
     inbox: Inbox,
     log: LogAppender,
+    upkeep: UpkeepFile,
     pub(super) index: IndexWriter,
     readers: Pool<ReadJob>,
     /// The reads of copies and of the scrub have their own queue, so that no client's waits in it.
@@ -156,6 +158,8 @@ impl Driver {
         shard.share_clock(context.stamps.clone());
         shard.set_command_runner(Box::new(resp::Runner::new(rand::random())));
         journal_file::restore(&context.data, context.number, &mut shard);
+        let upkeep =
+            UpkeepFile::open(&context.data, context.number, &mut shard, context.clock.now());
         if let Some(scripts) = context.scripts.clone() {
             shard.set_script_engine(scripts);
         }
@@ -175,6 +179,7 @@ impl Driver {
             drain_guard: None,
             inbox,
             log,
+            upkeep,
             index: IndexWriter::new(&context),
             readers,
             background_readers,
@@ -230,6 +235,7 @@ impl Driver {
                     "shard {number}: cannot save the index: {error}; the next start is slower"
                 );
             }
+            self.upkeep.close(&self.shard);
             journal_file::save(&self.context.data, self.context.number, &self.shard);
         }
         Ok(())
@@ -339,6 +345,7 @@ impl Driver {
         }
         self.log.record_log_end(&self.shard)?;
         self.log.report_disk_state(&self.shard);
+        self.upkeep.tend(&self.shard, self.now.elapsed);
         self.publish_stats();
         // Only now may anything leave: every dot of this round is in the log, or the
         // restore-detection file says that it may be missing.

@@ -86,7 +86,6 @@ impl Shard {
         if self.core.disk_has_room() {
             self.anti_entropy.strip_residuals(&mut self.core);
             self.anti_entropy.begin_trimming(&mut self.core);
-            self.scrub.scan_next(&mut self.core);
         }
         let strays = self.outgoing.stray_peers(&self.core, view);
         self.anti_entropy.next_peer(view, strays)

@@ -552,6 +552,7 @@ impl Shard {
         self.anti_entropy_tick();
         self.anti_entropy.trim_deletes(&mut self.core);
         self.core.repeat_offers();
+        self.scrub.scan_next(&mut self.core);
         self.look_for_actors_to_retire();
         self.anti_entropy.pull_more(&mut self.core);
         self.coordinator().sweep();

@@ -13,8 +13,8 @@ use crate::storage::{CompactionProgress, HintId, VictimSegments};
 
 /// The pause between two steps, in which requests are served.
 const STEP_PAUSE: Duration = Duration::from_millis(2);
-/// The least time between the starts of two passes, unless there is much to free. Each pass looks
-/// at all keys.
+/// The least time between the starts of two passes, unless there is much to free. Each pass saves
+/// all clocks.
 const MIN_PASS_INTERVAL: Duration = Duration::from_secs(4);
 /// How soon to check again whether an emptied segment is still being read.
 const RELEASE_RETRY_DELAY: Duration = Duration::from_millis(20);

@@ -60,6 +60,7 @@ impl Shard {
         }
         // Once for all slots, because this looks at every outgoing one.
         if self.core.metrics.slots_dropped > dropped_before {
+            self.core.store.reclaim_space();
             self.outgoing.report_delivered(&mut self.core, &self.hints);
         }
         if !self.core.abandoned_runs.is_empty() {

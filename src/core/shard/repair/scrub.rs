@@ -1,7 +1,8 @@
 //! Scrubbing: all stored values are read from time to time, and corrupt ones are fetched from
 //! another replica.
 //!
-//! 1. A scan reads a few entries in each round of anti-entropy, in the order of the slots.
+//! 1. A scan reads a few entries at a time, in the order of the slots. Its pace follows the size of
+//!    the store, and it goes on after a restart.
 //! 2. If the scan, or a read of a client or peer, finds a corrupt value, another replica is asked
 //!    for the key. The value of a dot never changes, so its bytes are written over the corrupt
 //!    ones.
@@ -18,25 +19,52 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
 use crate::causality::{Delta, Dot, DotSet, Entry, Renewals, Value};
 use crate::key::Key;
+use crate::pack::{pack, unpack};
 use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::shard::core::Core;
+use crate::shard::event::Now;
 use crate::shard::in_flight::continuations::AfterRead;
 use crate::shard::in_flight::waiting::Waiting;
 use crate::shard::replica_sets::classes::leading_slot;
 use crate::shard::replies::Head;
 use crate::storage::{Body, Position, ValuePointer};
+use crate::types::Subkey;
 use crate::wire::{Fetch, Fetched, PeerMessage};
+
+/// What a key costs the disk besides the bytes of its values, and how much one step may cost.
+const KEY_COST: u64 = 4 << 10;
+const STEP_COST: u64 = 256 << 10;
+
+/// A scan is planned to take this share of its interval. The rest is for restarts and busy disks.
+const PLANNED_SHARE: f64 = 0.5;
+
+/// How soon a step is tried again if the disk is still busy with the last.
+const DISK_RETRY_DELAY: Duration = Duration::from_millis(10);
+
+/// What the next process needs in order to go on with the scrub and the compaction.
+#[derive(Serialize, Deserialize)]
+struct SavedUpkeep {
+    /// The last key that the scan has read, if one is running.
+    scrubbed: Option<Bytes>,
+    /// When the next scan begins, in seconds since 1970.
+    next_scrub: u64,
+    is_reclaiming: bool,
+}
 
 /// The position of the scan, and the repairs in flight.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Scrub {
     /// The slot, and the last key in it that was read.
     at: Option<(Slot, Position)>,
-    /// When the next scan begins. `None` before the first round. The first scan begins a whole
-    /// interval after that.
+    /// When the next scan begins. The first begins a whole interval after the first start.
     next_walk: Option<Duration>,
+    /// When the scan may go on.
+    next_step: Duration,
     /// The keys that are being read or repaired, so that none is handled twice at once.
     busy: BTreeSet<Key>,
     /// The keys whose corrupt values are being fetched from other replicas.
@@ -59,33 +87,82 @@ pub(in crate::shard) struct ValueRepair {
 }
 
 impl Scrub {
-    /// Reads the next few entries.
+    /// When [`Scrub::scan_next`] has work.
+    pub(in crate::shard) fn next_deadline(&self) -> Option<Duration> {
+        if self.at.is_some() {
+            Some(self.next_step)
+        } else {
+            self.next_walk.map(|at| at.max(self.next_step))
+        }
+    }
+
+    pub(in crate::shard) fn save(&self, core: &Core) -> Option<Vec<u8>> {
+        let wait = self.next_walk?.saturating_sub(core.now.elapsed);
+        let scrubbed = self.at.as_ref().map(|(_, (_, key))| key.to_bytes());
+        Some(pack(&SavedUpkeep {
+            scrubbed,
+            next_scrub: (Duration::from_millis(core.now.wall_ms) + wait).as_secs(),
+            is_reclaiming: core.store.is_reclaiming(),
+        }))
+    }
+
+    /// Goes on from what an earlier process has saved. If that is damaged, a scan begins at once.
+    pub(in crate::shard) fn restore(&mut self, core: &mut Core, now: Now, saved: &[u8]) {
+        let saved = unpack(saved).unwrap_or(SavedUpkeep {
+            scrubbed: None,
+            next_scrub: 0,
+            is_reclaiming: false,
+        });
+        let wait = Duration::from_secs(saved.next_scrub.saturating_sub(now.wall_ms / 1000));
+        // The clock may have been set back.
+        self.next_walk = Some(now.elapsed + wait.min(core.config.scrub_interval));
+        let key = saved.scrubbed.and_then(|key| Subkey::stored_key(key).ok());
+        self.at = key.map(|key| (Token::of(&key), key)).map(|at| (at.0.slot(), at));
+        if saved.is_reclaiming {
+            core.store.reclaim_space();
+        }
+    }
+
+    /// Reads the next few entries, if it is time.
     pub(in crate::shard) fn scan_next(&mut self, core: &mut Core) {
         let now = core.now.elapsed;
-        let next_walk = *self.next_walk.get_or_insert(now + core.config.scrub_interval);
-        if self.at.is_none() {
-            if now < next_walk {
-                return;
-            }
-            self.next_walk = Some(now + core.config.scrub_interval);
-        }
-        if self.at.as_ref().is_some_and(|(slot, at)| core.store.defers_scan(*slot, Some(at))) {
+        self.next_walk.get_or_insert(now + core.config.scrub_interval);
+        if self.next_deadline().is_none_or(|due| due > now) {
             return;
+        }
+        // A repair appends to the log.
+        if !core.disk_has_room() {
+            self.next_step = now + core.config.anti_entropy_interval;
+            return;
+        }
+        if self.busy.len() > self.repairs.len()
+            || self.at.as_ref().is_some_and(|(slot, at)| core.store.defers_scan(*slot, Some(at)))
+        {
+            self.next_step = now + DISK_RETRY_DELAY;
+            return;
+        }
+        if self.at.is_none() {
+            self.next_walk = Some(now + core.config.scrub_interval);
         }
         let (first, after) = self.at.take().unzip();
         let first = first.unwrap_or(leading_slot(0));
-        let (mut bytes, mut some) = (0, Vec::new());
+        let mut cost = 0;
+        let mut some = Vec::new();
         'walk: for slot in core.store.occupied_from(first) {
             for (at, entry) in core.store.walk(slot, after.as_ref().filter(|_| slot == first)) {
-                bytes +=
-                    entry.values().iter().map(|(_, pointer)| u64::from(pointer.len)).sum::<u64>();
+                cost += KEY_COST
+                    + entry.values().iter().map(|(_, pointer)| u64::from(pointer.len)).sum::<u64>();
                 some.push((slot, at.1.clone(), entry));
-                if bytes >= core.config.scrub_bytes {
+                if cost >= STEP_COST {
                     self.at = Some((slot, at));
                     break 'walk;
                 }
             }
         }
+        let whole = core.store.log_bytes().1 + KEY_COST * core.store.entry_count();
+        let rate = (whole as f64 / (core.config.scrub_interval.as_secs_f64() * PLANNED_SHARE))
+            .max(core.config.scrub_bytes as f64);
+        self.next_step = now + Duration::from_secs_f64(cost as f64 / rate);
         for (slot, key, entry) in some {
             self.read(core, slot, key, entry);
         }

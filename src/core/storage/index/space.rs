@@ -65,6 +65,16 @@ impl SpaceUsage {
         self.garbage_bytes
     }
 
+    /// The garbage in this segment and the later ones.
+    pub(in crate::storage) fn garbage_from(&self, first: u32) -> u64 {
+        self.segments
+            .iter()
+            .rev()
+            .take_while(|one| one.segment >= first)
+            .map(|one| one.garbage)
+            .sum()
+    }
+
     /// The bytes of the tombstones in all segments.
     pub(in crate::storage) fn tombstones(&self) -> u64 {
         self.segments.iter().map(|one| one.tombstones).sum()

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
 use super::slots::Index;
+use super::walk::Held;
 use crate::causality::{Dot, Entry};
 use crate::key::Key;
-use crate::ring::Slot;
+use crate::ring::{Slot, Token};
 use crate::storage::{HintHead, HintId, Position, ValuePointer, VictimSegments};
 
 /// A search in the runs goes on until it has found this many keys, because it begins with a seek in
@@ -40,9 +41,30 @@ impl Index {
         victims: &VictimSegments,
         most: usize,
     ) -> VictimKeys {
+        self.victims_among(slot, self.held(slot, after, true), victims, most)
+    }
+
+    /// The same among the keys with one token.
+    pub(in crate::storage) fn victim_keys_of(
+        &self,
+        token: Token,
+        after: Option<&Position>,
+        victims: &VictimSegments,
+        most: usize,
+    ) -> VictimKeys {
+        self.victims_among(token.slot(), self.held_with(token, after), victims, most)
+    }
+
+    fn victims_among<'a>(
+        &self,
+        slot: Slot,
+        entries: impl Iterator<Item = Held<'a>>,
+        victims: &VictimSegments,
+        most: usize,
+    ) -> VictimKeys {
         let wanted = if self.has_evicted(slot) { STORED_KEYS_PER_SEARCH } else { 1 };
         let mut found = VictimKeys::default();
-        for (token, key, held) in self.held(slot, after, true) {
+        for (token, key, held) in entries {
             found.looked += 1;
             if held.has_data_in(victims) {
                 found.keys.push(((token, key.to_key()), held.entry()));

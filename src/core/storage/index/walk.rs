@@ -475,6 +475,21 @@ impl Index {
         self.slot(slot).map_or(0, |it| it.counts.entries)
     }
 
+    /// The entries with one token, after a position that has it, in order.
+    pub(super) fn held_with<'a>(
+        &'a self,
+        token: Token,
+        after: Option<&Position>,
+    ) -> impl Iterator<Item = Held<'a>> + use<'a> {
+        let of_token = self.slot(token.slot()).map(|slot| {
+            let from = after.map_or_else(Vec::new, |(_, key)| [key.as_bytes(), &[0]].concat());
+            let stored = (!slot.is_whole)
+                .then(|| self.stored_entries(slot, Span::of_token(token, &from), true));
+            merged(slot.cached(Some(after.unwrap_or(&(token, Key::FIRST))), true), stored)
+        });
+        of_token.into_iter().flatten().take_while(move |(other, ..)| *other == token)
+    }
+
     /// The plain key with this token that has a value under this dot.
     pub(in crate::storage) fn key_of(&self, token: Token, dot: Dot) -> Option<Key> {
         let slot = self.slot(token.slot())?;

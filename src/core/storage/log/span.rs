@@ -20,24 +20,33 @@ pub(in crate::storage) struct SegmentSpan {
 }
 
 impl SegmentSpan {
-    /// Visits the records of the segment, with one batch in memory at a time. Those that only give a key
-    /// one new value are skipped. Fails if the segment is damaged.
+    /// Visits the records of the segment, with one batch in memory at a time. `visit_key` gets the key of
+    /// each entry, and `visit` all records but those that only give a key one new value.
+    /// Fails if the segment is damaged.
     pub(in crate::storage) fn read(
         &self,
         segment: &mut dyn Read,
+        mut visit_key: impl FnMut(&[u8]),
         mut visit: impl FnMut(Record),
     ) -> io::Result<()> {
         let mut end = 0;
         let mut last = self.before;
         let mut buffer = Vec::new();
+        let mut key = Vec::new();
         while let Some((header, body)) = batch::read_next(segment, last, &mut buffer)? {
             let mut records = Records::new(body, self.segment, (end + HEADER_BYTES) as u32);
             loop {
-                if records.next_short().is_some() {
+                if let Some((short, _)) = records.next_short() {
+                    visit_key(short.key.whole(&mut key));
                     continue;
                 }
                 match records.next() {
-                    Some(Ok(record)) => visit(record),
+                    Some(Ok(record)) => {
+                        if let Record::Entry { key, .. } = &record {
+                            visit_key(key.as_bytes());
+                        }
+                        visit(record);
+                    }
                     Some(Err(why)) => return Err(invalid(why.to_string())),
                     None => break,
                 }

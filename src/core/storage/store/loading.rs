@@ -78,6 +78,12 @@ impl Store {
         }
     }
 
+    /// Begins to read the first rows of a token, unless they are in memory. Returns whether it has.
+    pub(super) fn warm_token(&mut self, token: Token) -> bool {
+        self.index.has_evicted(token.slot())
+            && !self.warm(&Span::of_token(token, &[]), CELL_BYTES).is_empty()
+    }
+
     /// Begins to read the first rows of a range of tokens, unless they are in the page cache.
     pub fn warm_tokens(&mut self, tokens: RangeInclusive<Token>) -> Vec<ReadTicket> {
         self.warm(&Span::of_tokens(tokens), LIST_BYTES)

@@ -105,6 +105,8 @@ pub struct Store {
     /// The total size of all other records at the time of the last compaction step.
     written_at_step: u64,
     pub(in crate::storage) last_pass: Option<PassStart>,
+    /// The last segment with data that was given away, until that space is freed.
+    pub(in crate::storage) reclaims_up_to: Option<u32>,
     /// The link of the last sealed batch.
     link: u32,
     /// The last batch that was appended.
@@ -178,6 +180,7 @@ impl Store {
             moved_bytes: 0,
             written_at_step: 0,
             last_pass: None,
+            reclaims_up_to: None,
             link,
             appended: last,
             written: (segment, offset),

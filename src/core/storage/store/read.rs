@@ -170,6 +170,11 @@ impl Store {
         self.index.counts.keys
     }
 
+    /// The number of entries in all slots, including those of members.
+    pub fn entry_count(&self) -> u64 {
+        self.index.counts.entries
+    }
+
     /// The number of keys with at least one value in one slot.
     pub fn key_count_in(&self, slot: Slot) -> u64 {
         self.index.counts_of(slot).keys

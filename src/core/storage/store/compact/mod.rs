@@ -4,8 +4,8 @@
 //! One *pass* has these stages:
 //!
 //! 1. The log has too much garbage (`pacing`), and victim segments are chosen (`victims`).
-//! 2. Another thread reads the victims into the page cache, and searches them for `tombstones` that
-//!    older segments still need.
+//! 2. Another thread reads the victims into the page cache, and finds their keys, and the tombstones
+//!    that older segments still need (`search`).
 //! 3. In short *steps* between requests, the shard rewrites these tombstones and all keys, deletes
 //!    and hints with data in the victims (`walk`).
 //! 4. The pass waits until the rewritten data are durable, no request reads from the victims, and
@@ -16,25 +16,31 @@
 //! bytes, even if they are corrupt. Not here: the format of the checkpoint (`checkpoint`).
 
 mod pacing;
-mod tombstones;
+mod search;
 mod victims;
 mod walk;
 
 pub(in crate::storage) use victims::PassStart;
 pub(in crate::storage) use walk::Unreadable;
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use self::tombstones::{Tombstone, TombstoneSearch};
+use self::search::{Found, VictimSearch};
 use crate::causality::Dot;
 use crate::key::Key;
-use crate::ring::Slot;
+use crate::ring::{Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::files::names::{file_name, key_file};
 use crate::storage::log::checkpoint::{Checkpoint, Counters};
 use crate::storage::log::record::RecordWriter;
 use crate::storage::{FileName, HintId, Position, Store, VictimSegments};
+
+/// A walk passes this many entries in the time that it takes to look one up.
+const ENTRIES_PER_LOOKUP: u64 = 16;
+
+/// This many are looked up in a store of any size.
+const TOKENS_MIN: u64 = 4;
 
 /// The stage of the current compaction pass.
 #[derive(Debug, Default)]
@@ -44,7 +50,7 @@ pub(in crate::storage) enum Compaction {
     Idle,
     /// The victims are being read into the page cache, so that moving their values does not block
     /// the shard's thread.
-    Reading(VictimSegments, Arc<TombstoneSearch>),
+    Reading(VictimSegments, Arc<VictimSearch>),
     /// The victims' live data are being moved.
     Moving(VictimSegments, Cursor),
     /// The victims have no live data left. They can be removed once they are `released` and
@@ -55,8 +61,15 @@ pub(in crate::storage) enum Compaction {
 /// The position at which the next step continues.
 #[derive(Debug)]
 pub(in crate::storage) enum Cursor {
-    /// The tombstones that remain to be rewritten, each with the segment of its record.
-    Tombstones(BTreeMap<Tombstone, u32>),
+    /// The tombstones that remain to be rewritten.
+    Tombstones(Found),
+    /// The keys with these tokens, after a position. The rows of the first `warmed` were read ahead.
+    Tokens {
+        tokens: VecDeque<Token>,
+        after: Option<Position>,
+        warmed: usize,
+    },
+    /// All keys, from a slot on.
     Keys(Slot, Option<Position>),
     /// A slot's delete log, after this dot.
     Deletes(Slot, Option<Dot>),
@@ -174,11 +187,10 @@ impl Store {
     fn begin_pass(&mut self) -> Compaction {
         let victims = self.choose_victims();
         self.last_pass = Some(self.pass_start());
-        // Victims at the front of the log leave no older segment behind, so their tombstones can be
-        // dropped without a search.
         let front = self.sealed().iter().take_while(|file| victims.has(file.number)).count();
-        let searched = victims.0[front..].iter().map(|one| self.segments.span(*one)).collect();
-        Compaction::Reading(victims, Arc::new(TombstoneSearch::of(searched)))
+        let spans = victims.0.iter().map(|one| self.segments.span(*one)).collect();
+        let tokens_max = (self.index.counts.entries / ENTRIES_PER_LOOKUP).max(TOKENS_MIN) as usize;
+        Compaction::Reading(victims, Arc::new(VictimSearch::of(spans, front, tokens_max)))
     }
 
     /// Builds the checkpoint, as of now, for the log without these victims.
@@ -235,7 +247,7 @@ impl Store {
     }
 
     /// The victims that must be read ahead, and the search for their tombstones.
-    pub(in crate::storage) fn read_ahead(&self) -> Option<(Vec<FileName>, Arc<TombstoneSearch>)> {
+    pub(in crate::storage) fn read_ahead(&self) -> Option<(Vec<FileName>, Arc<VictimSearch>)> {
         let Compaction::Reading(victims, search) = &self.compaction else { return None };
         Some((victims.0.iter().copied().map(file_name).collect(), Arc::clone(search)))
     }
@@ -245,7 +257,7 @@ impl Store {
         let Compaction::Reading(mut victims, search) = std::mem::take(&mut self.compaction) else {
             unreachable!("a pass waits for its job")
         };
-        let (staying, tombstones) = search.finish();
+        let (staying, found) = search.finish();
         victims.0.retain(|segment| !staying.contains(segment));
         // Pin the victims whose tombstones are not all known, or the next pass would choose them
         // again.
@@ -253,7 +265,7 @@ impl Store {
         // The first step must not make up for all that was written since the previous pass.
         self.written_at_step = self.staging.added - self.moved_bytes;
         if !victims.0.is_empty() {
-            self.compaction = Compaction::Moving(victims, Cursor::Tombstones(tombstones));
+            self.compaction = Compaction::Moving(victims, Cursor::Tombstones(found));
         }
     }
 
@@ -267,6 +279,9 @@ impl Store {
         self.moved.removed(&victims);
         self.note_removed(&victims);
         self.segments.remove(checkpoint.removed);
+        if self.index.space().garbage() <= self.reclaiming_allowance() {
+            self.reclaims_up_to = None;
+        }
     }
 }
 

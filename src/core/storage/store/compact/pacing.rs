@@ -13,6 +13,12 @@ use crate::storage::Store;
 const GARBAGE_TENTHS: u64 = 5;
 /// The allowed garbage, in tenths of the live bytes, when the disk is full or nearly full.
 const GARBAGE_TENTHS_WHEN_FULL: u64 = 1;
+/// After slots were given away, compaction goes on until the garbage is the live bytes divided by this.
+const RECLAIMED_GARBAGE_DIVISOR: u64 = 20;
+
+/// Less is not worth a pass.
+const RECLAIMED_BYTES_MIN: u64 = 1 << 20;
+
 /// When not even deletes have room, a pass starts once the garbage exceeds the log's size divided
 /// by this.
 const GARBAGE_DIVISOR_WHEN_FULL: u64 = 64;
@@ -74,10 +80,31 @@ impl Store {
             (self.segments.bytes() / GARBAGE_DIVISOR_WHEN_FULL).min(at_once / 4)
         } else {
             // The active segment cannot be compacted, so allow for its being all garbage.
-            self.garbage_allowance()
-                + self.segments.get(self.written.0).map_or(0, |file| u64::from(file.len))
+            let usual = self.garbage_allowance()
+                + self.segments.get(self.written.0).map_or(0, |file| u64::from(file.len));
+            usual.min(self.reclaiming_allowance())
         };
         self.index.space().garbage() > spare && !self.sealed().is_empty()
+    }
+
+    /// Lets compaction go on until little garbage is left, because data was given away to make room.
+    pub fn reclaim_space(&mut self) {
+        self.reclaims_up_to = Some(self.written.0);
+    }
+
+    /// Whether [`Store::reclaim_space`] still has work to do.
+    pub fn is_reclaiming(&self) -> bool {
+        self.reclaims_up_to.is_some()
+    }
+
+    /// The garbage at which [`Store::reclaim_space`] is done.
+    pub(super) fn reclaiming_allowance(&self) -> u64 {
+        let Some(end) = self.reclaims_up_to else { return u64::MAX };
+        let space = self.index.space();
+        // Later garbage does not count, or steady overwrites would keep this going.
+        space.live() / RECLAIMED_GARBAGE_DIVISOR
+            + space.garbage_from(self.written.0.min(end + 1))
+            + RECLAIMED_BYTES_MIN
     }
 
     /// The garbage that the log may have in addition to one segment.

@@ -11,13 +11,13 @@ use crate::storage::{Store, VictimSegments};
 
 /// A segment is cheap to compact if that frees at least this many thousandths of it.
 const CHEAP_PER_MILLE: u64 = 750;
-/// A pass normally compacts the log's size divided by this, because every pass scans all keys.
+/// A pass normally compacts the log's size divided by this, because a pass may scan all keys.
 const PASS_LOG_DIVISOR: u64 = 16;
 /// The maximum total size of a pass's victims, which must fit into the page cache. A single larger
 /// segment is still compacted.
 const MAX_PASS_BYTES: u64 = 256 << 20;
-/// A pass may take at least the maximum segment length divided by this, because it scans all keys
-/// and clocks however little it frees.
+/// A pass may take at least the maximum segment length divided by this, because it saves all
+/// clocks however little it frees.
 const MIN_PASS_SEGMENT_DIVISOR: u64 = 4;
 /// The oldest segments are compacted first while the garbage that they block exceeds all garbage
 /// divided by this.

@@ -1,4 +1,4 @@
-//! The copying stage of compaction: walks all keys, deletes and hints, and rewrites those with data
+//! The copying stage of compaction: walks the keys, deletes and hints, and rewrites those with data
 //! in the victim segments.
 //!
 //! Invariant: a moved value keeps its bytes, even if they are corrupt. A value is given up only if
@@ -7,7 +7,7 @@
 use std::io::ErrorKind;
 
 use super::pacing::Budget;
-use super::tombstones::Tombstone;
+use super::search::Tombstone;
 use super::{CompactionProgress, Cursor, UnmovableValue};
 use crate::causality::{Dot, Entry};
 use crate::key::Key;
@@ -15,8 +15,9 @@ use crate::ring::Slot;
 use crate::rules::{Rule, holds};
 use crate::storage::files::disk::is_bad_sector;
 use crate::storage::files::names::file_name;
+use crate::storage::index::victims::VictimKeys;
 use crate::storage::log::record;
-use crate::storage::{Body, HintHead, HintId, Store, ValuePointer, VictimSegments};
+use crate::storage::{Body, HintHead, HintId, Position, Store, ValuePointer, VictimSegments};
 
 /// The cost of examining a key, in bytes of a step's budget.
 const LOOKUP_COST: u64 = 64;
@@ -26,6 +27,9 @@ const REWRITE_COST: u64 = 256;
 const MAX_KEYS_PER_SCAN: usize = 1024;
 /// The same for the deletes of a slot's delete log, all of which may have to be moved.
 const MAX_DELETES_PER_SCAN: usize = 64;
+/// The rows of this many tokens are read ahead together.
+const TOKENS_READ_AHEAD: usize = 32;
+
 /// After this many failed reads in a segment, its unreadable values count as lost on this node, because
 /// otherwise they would block compaction and the log would grow without bound.
 const MAX_READ_ATTEMPTS: u32 = 10;
@@ -84,18 +88,43 @@ impl Store {
         budget: &mut Budget,
     ) -> Result<bool, Stop> {
         match cursor {
-            Cursor::Tombstones(tombstones) => {
-                match tombstones.first_entry().filter(|_| holds(Rule::MoveCancels)) {
+            Cursor::Tombstones(found) => {
+                match found.tombstones.first_entry().filter(|_| holds(Rule::MoveCancels)) {
                     Some(next) => {
                         self.move_tombstone(next.key(), *next.get(), victims, budget)?;
                         next.remove();
                     }
-                    None => *cursor = Cursor::Keys(Slot::FIRST, None),
+                    None => {
+                        *cursor =
+                            found.tokens.take().map_or(Cursor::Keys(Slot::FIRST, None), |tokens| {
+                                Cursor::Tokens { tokens, after: None, warmed: 0 }
+                            })
+                    }
+                }
+            }
+            Cursor::Tokens { tokens, after, warmed } => {
+                let Some(&token) = tokens.front() else {
+                    *cursor = Cursor::Deletes(Slot::FIRST, None);
+                    return Ok(true);
+                };
+                if *warmed == 0 {
+                    *warmed = TOKENS_READ_AHEAD;
+                    if tokens.iter().take(*warmed).filter(|it| self.warm_token(**it)).count() > 0 {
+                        // Requests are served while other threads read the rows.
+                        budget.spend(u64::MAX);
+                        return Ok(true);
+                    }
+                }
+                let found =
+                    self.index.victim_keys_of(token, after.as_ref(), victims, MAX_KEYS_PER_SCAN);
+                if self.move_keys(found, after, victims, budget)? {
+                    tokens.pop_front();
+                    *warmed -= 1;
                 }
             }
             Cursor::Keys(slot, after) => {
                 let Some(touched) = self.index.touched_from(*slot).next() else {
-                    *cursor = Cursor::Hints(HintId(0));
+                    *cursor = Cursor::Deletes(Slot::FIRST, None);
                     budget.spend(LOOKUP_COST);
                     return Ok(true);
                 };
@@ -106,27 +135,29 @@ impl Store {
                 // new data in a victim.
                 let found =
                     self.index.victim_keys(touched, after.as_ref(), victims, MAX_KEYS_PER_SCAN);
-                budget.spend(LOOKUP_COST * (1 + found.looked as u64));
-                for (at, entry) in found.keys {
-                    let bytes = self.move_entry(touched, &at.1, entry, &[], victims)?;
-                    budget.spend_on(&at.1, bytes);
-                    *after = Some(at);
-                    if budget.is_used_up() {
-                        return Ok(true);
-                    }
-                }
-                match found.reached {
-                    Some(at) => *after = Some(at),
-                    // The slot's delete log may also name records in the victims, even for keys
-                    // that no longer exist.
-                    None => *cursor = Cursor::Deletes(touched, None),
+                if self.move_keys(found, after, victims, budget)? {
+                    *cursor = Slot::new(touched.number() + 1)
+                        .map_or(Cursor::Deletes(Slot::FIRST, None), |next| {
+                            Cursor::Keys(next, None)
+                        });
                 }
             }
-            Cursor::Deletes(slot, after) => {
-                *cursor = match self.move_deletes(*slot, *after, victims, budget)? {
-                    Some(last) => Cursor::Deletes(*slot, Some(last)),
+            // The delete logs may also name records in the victims, even for keys that no longer exist.
+            Cursor::Deletes(from, after) => {
+                let Some(slot) = self.index.slots_with_deletes(*from).next() else {
+                    *cursor = Cursor::Hints(HintId(0));
+                    return Ok(true);
+                };
+                budget.spend(LOOKUP_COST);
+                *cursor = match self.move_deletes(
+                    slot,
+                    after.filter(|_| slot == *from),
+                    victims,
+                    budget,
+                )? {
+                    Some(last) => Cursor::Deletes(slot, Some(last)),
                     None => Slot::new(slot.number() + 1)
-                        .map_or(Cursor::Hints(HintId(0)), |next| Cursor::Keys(next, None)),
+                        .map_or(Cursor::Hints(HintId(0)), |next| Cursor::Deletes(next, None)),
                 };
             }
             Cursor::Hints(from) => {
@@ -139,6 +170,27 @@ impl Store {
             }
         }
         Ok(true)
+    }
+
+    /// Moves the keys of one search, and advances `after`. Returns whether no further search is needed.
+    fn move_keys(
+        &mut self,
+        found: VictimKeys,
+        after: &mut Option<Position>,
+        victims: &VictimSegments,
+        budget: &mut Budget,
+    ) -> Result<bool, Stop> {
+        budget.spend(LOOKUP_COST * (1 + found.looked as u64));
+        for (at, entry) in found.keys {
+            let bytes = self.move_entry(at.0.slot(), &at.1, entry, &[], victims)?;
+            budget.spend_on(&at.1, bytes);
+            *after = Some(at);
+            if budget.is_used_up() {
+                return Ok(false);
+            }
+        }
+        *after = found.reached;
+        Ok(after.is_none())
     }
 
     /// Rewrites a tombstone from this segment, unless another record makes that unnecessary.

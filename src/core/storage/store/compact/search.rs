@@ -1,4 +1,8 @@
-//! Finds the tombstones in a victim segment: records that cancel older records, but that the index
+//! Searches the victim segments for their keys and their tombstones.
+//!
+//! If the victims name few of the store's keys, looking those up is cheaper than a walk over the index.
+//!
+//! Tombstones are records that cancel older records, but that the index
 //! does not point to. They say that a key was removed, that it lost a sibling, or that a hint was
 //! delivered.
 //!
@@ -10,12 +14,12 @@
 //! damaged segment stays, and so does one with a slot reset, because that record must keep its
 //! position in the log. Not here: rewriting the tombstones (`walk`).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::Read;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::key::Key;
-use crate::ring::Slot;
+use crate::ring::{Slot, Token};
 use crate::storage::files::names::segment_number;
 use crate::storage::log::record::Record;
 use crate::storage::log::span::SegmentSpan;
@@ -31,10 +35,15 @@ pub(in crate::storage) enum Tombstone {
     Hint(HintId),
 }
 
-/// A search for tombstones, which runs on the thread that reads the victim segments ahead.
+/// A search, which runs on the thread that reads the victim segments ahead.
 #[derive(Debug)]
-pub(in crate::storage) struct TombstoneSearch {
-    wanted: Vec<SegmentSpan>,
+pub(in crate::storage) struct VictimSearch {
+    victims: Vec<SegmentSpan>,
+    /// How many of them are at the front of the log. They leave no older segment behind, so their
+    /// tombstones can be dropped.
+    front: usize,
+    /// With more tokens than this, a walk over the index is cheaper.
+    tokens_max: usize,
     found: Mutex<SearchResult>,
 }
 
@@ -45,18 +54,35 @@ pub(super) struct SearchResult {
     removable: BTreeSet<u32>,
     /// The tombstones, each with the last segment that has a record of it.
     tombstones: BTreeMap<Tombstone, u32>,
+    /// The tokens of all keys with a record in the `listed` segments, ascending.
+    tokens: Vec<Token>,
+    listed: BTreeSet<u32>,
 }
 
-impl TombstoneSearch {
-    pub(super) fn of(wanted: Vec<SegmentSpan>) -> Self {
-        TombstoneSearch { wanted, found: Mutex::default() }
+/// What a pass must rewrite.
+#[derive(Debug)]
+pub(in crate::storage) struct Found {
+    /// The tombstones, each with the segment of its record.
+    pub(super) tombstones: BTreeMap<Tombstone, u32>,
+    /// The tokens of all keys that may have data in the victims, unless they are many or not all known.
+    pub(super) tokens: Option<VecDeque<Token>>,
+}
+
+impl VictimSearch {
+    pub(super) fn of(victims: Vec<SegmentSpan>, front: usize, tokens_max: usize) -> Self {
+        VictimSearch { victims, front, tokens_max, found: Mutex::default() }
     }
 
-    /// Returns the segments that must stay, and the tombstones of all others.
-    pub(super) fn finish(&self) -> (Vec<u32>, BTreeMap<Tombstone, u32>) {
-        let SearchResult { removable: whole, tombstones } = std::mem::take(&mut *self.found());
-        let wanted = self.wanted.iter().map(|one| one.segment);
-        (wanted.filter(|segment| !whole.contains(segment)).collect(), tombstones)
+    /// Returns the segments that must stay, and what must be rewritten for all others.
+    pub(super) fn finish(&self) -> (Vec<u32>, Found) {
+        let SearchResult { removable, tombstones, tokens, listed } =
+            std::mem::take(&mut *self.found());
+        let is_listed = listed.len() == self.victims.len() && tokens.len() <= self.tokens_max;
+        let searched = self.victims[self.front..].iter().map(|one| one.segment);
+        (
+            searched.filter(|segment| !removable.contains(segment)).collect(),
+            Found { tombstones, tokens: is_listed.then(|| tokens.into()) },
+        )
     }
 
     fn found(&self) -> MutexGuard<'_, SearchResult> {
@@ -64,14 +90,25 @@ impl TombstoneSearch {
     }
 }
 
-impl Examine for TombstoneSearch {
+impl Examine for VictimSearch {
     fn examine(&self, name: &str, contents: &mut dyn Read) {
-        let is_it = |span: &&SegmentSpan| Some(span.segment) == segment_number(name);
-        let Some(span) = self.wanted.iter().find(is_it) else { return };
+        let Some(place) =
+            self.victims.iter().position(|span| Some(span.segment) == segment_number(name))
+        else {
+            return;
+        };
+        let span = self.victims[place];
+        let is_front = place < self.front;
+        let is_listing = self.found().tokens.len() <= self.tokens_max;
+        if is_front && !is_listing {
+            return;
+        }
+        let mut tokens = Vec::new();
+        let note_key = |key: &[u8]| tokens.extend(is_listing.then(|| Token::of_stored(key)));
         let (segment, mut tombstones, mut has_slot_reset) = (span.segment, Vec::new(), false);
         let room = TOMBSTONES_MAX.saturating_sub(self.found().tombstones.len());
-        let read = span.read(contents, |met| match met {
-            _ if tombstones.len() > room => {}
+        let read = span.read(contents, note_key, |met| match met {
+            _ if is_front || tombstones.len() > room => {}
             Record::Entry { slot, key, entry, .. } => {
                 // A record with a value in this segment needs no extra care: either a later record
                 // has replaced it, or the entry is rewritten when the value is moved.
@@ -90,7 +127,15 @@ impl Examine for TombstoneSearch {
             | Record::Retired { .. }
             | Record::Refused { .. } => {}
         });
+        if is_listing && read.is_ok() {
+            let mut found = self.found();
+            found.tokens.append(&mut tokens);
+            found.tokens.sort_unstable();
+            found.tokens.dedup();
+            found.listed.insert(segment);
+        }
         match read {
+            _ if is_front => {}
             // Rewritten at the end of the log, a slot reset would also wipe out all newer records
             // of the slot.
             Ok(()) if has_slot_reset => {}
