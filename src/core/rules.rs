@@ -504,11 +504,13 @@ pub enum Rule {
     AwaitReplicas,
     /// A node that may have been rolled back with its memory takes a new actor ID.
     NewActorAfterRollback,
+    /// A copy follows the delay of its pages, instead of a fixed window and a fixed timeout.
+    CopyFollowsDelay,
 }
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 227] = [
+    pub const ALL: [Rule; 228] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -736,6 +738,7 @@ impl Rule {
         Rule::NoBlindRemoval,
         Rule::AwaitReplicas,
         Rule::NewActorAfterRollback,
+        Rule::CopyFollowsDelay,
     ];
 }
 

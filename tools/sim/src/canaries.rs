@@ -431,6 +431,9 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
     if register::RULES.contains(&rule) {
         return register::run(seed, broken).1;
     }
+    if rule == Rule::CopyFollowsDelay {
+        return crate::copies::run(seed, broken).1;
+    }
     if discovery::RULES.contains(&rule) {
         return discovery::run(seed, broken).1;
     }

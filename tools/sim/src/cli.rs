@@ -94,6 +94,14 @@ enum Command {
         #[command(flatten)]
         switch: Switch,
     },
+    /// Run histories in which a node copies data over a slow link, and check how long that takes.
+    Copies {
+        /// The seeds, as FIRST..END.
+        #[arg(long, value_parser = seeds, default_value = "0..100")]
+        seeds: Range<u64>,
+        #[command(flatten)]
+        switch: Switch,
+    },
     /// Run a thousand nodes without data, and check that all join and agree on the members.
     Members {
         /// The seeds, as FIRST..END.
@@ -215,6 +223,9 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, out: &mut dyn Write) 
         }
         Command::Register { seeds, switch } => run_register(out, seeds, &switch),
         Command::Discovery { seeds, switch } => run_discovery(out, seeds, &switch),
+        Command::Copies { seeds, switch } => {
+            seeds.filter(|seed| !run_copy(out, *seed, &switch)).count() == 0
+        }
         Command::Members { mut seeds, nodes } => {
             seeds.all(|seed| run_members(out, seed, nodes as usize))
         }
@@ -298,6 +309,15 @@ fn run_discovery(out: &mut dyn Write, seeds: Range<u64>, switch: &Switch) -> boo
         say!(out, "FAILED seed {seed}: {violation}");
     }
     failed.is_none()
+}
+
+fn run_copy(out: &mut dyn Write, seed: u64, switch: &Switch) -> bool {
+    let (line, violations) = crate::copies::run(seed, switch.broken());
+    match violations.first() {
+        Some(violation) => say!(out, "FAILED seed {seed}: {violation}"),
+        None => say!(out, "seed {seed}: {line}"),
+    }
+    violations.is_empty()
 }
 
 fn run_members(out: &mut dyn Write, seed: u64, nodes: usize) -> bool {

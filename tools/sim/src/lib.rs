@@ -21,6 +21,7 @@ mod checkers;
 pub mod cli;
 mod clients;
 mod cluster;
+pub mod copies;
 mod counts;
 pub mod discovery;
 mod dot_origins;
@@ -46,6 +47,8 @@ mod random;
 pub mod register;
 mod renewals;
 mod replica_sets;
+#[path = "../../../src/core/rings.rs"]
+mod rings;
 mod setup;
 mod trace;
 mod value;

@@ -63,6 +63,7 @@ const PINNED: &[(Rule, u64)] = &[
     (Rule::ConfirmNoOp, 0),
     (Rule::AwaitReplicas, 153),
     (Rule::NewActorAfterRollback, 2),
+    (Rule::CopyFollowsDelay, 0),
 ];
 
 #[test]

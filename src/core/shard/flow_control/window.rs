@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::ring::MemberNumber;
+use crate::rules::{Rule, holds};
 
 /// The minimum of all shards' windows together, and that of a single one.
 const NODE_BYTES_MIN: u64 = 32 << 10;
@@ -92,7 +93,13 @@ impl Window {
 
     /// The bytes that may be in flight now.
     pub(in crate::shard) fn size(&self) -> u64 {
-        if self.probes_left > 0 { self.minimum } else { self.size }
+        if !holds(Rule::CopyFollowsDelay) {
+            BYTES_MAX / 2
+        } else if self.probes_left > 0 {
+            self.minimum
+        } else {
+            self.size
+        }
     }
 
     pub(in crate::shard) fn has_room(&self) -> bool {
@@ -190,7 +197,7 @@ impl Window {
         timeout: Duration,
         factor_max: u32,
     ) -> Option<Duration> {
-        let request = self.requests.get(&id)?;
+        let request = self.requests.get(&id).filter(|_| holds(Rule::CopyFollowsDelay))?;
         let path = &self.paths[&request.peer];
         let behind = path.last.filter(|(answered, _)| answered.sent_at <= request.sent_at);
         let silent_since = behind.map_or(request.sent_at, |(_, at)| at.max(request.sent_at));

@@ -272,6 +272,14 @@ impl Mix {
         if matches!(profile, Profile::Ring | Profile::Led) {
             mix.add_restores(&mut SimRng::new(seed, "restores among moves"));
         }
+        // Real values are larger and more, so these limits are scaled down to be reached.
+        let copying = &mut SimRng::new(seed, "copying mix");
+        mix.config.range_context_keys_min = copying.pick(&[0, 1, 1, 4]);
+        mix.config.source_turn_bytes = copying.pick(&[1, 1 << 20]);
+        if copying.chance(0.3) {
+            mix.config.offer_bytes_min = 0;
+            mix.config.whole_page_bytes_max = 100;
+        }
         mix.takes_new_id = mix.led || mix.moves.is_some() && mix.restores();
         mix.workload.add_renewals(&mut SimRng::new(seed, "renewals mix"), profile);
         if profile == Profile::Zones {
