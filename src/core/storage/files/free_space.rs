@@ -65,7 +65,10 @@ impl Directory {
             let file = private::file().create(true).truncate(true).open(&path)?;
             fs::remove_file(&path)?;
             // The file keeps its length of 0, which a limit on the size of files allows.
-            Ok(fallocate(&file, FallocateFlags::KEEP_SIZE, 0, bytes)?)
+            let allocated = fallocate(&file, FallocateFlags::KEEP_SIZE, 0, bytes);
+            // Closing frees nothing while a child process that is just starting has a copy of the descriptor.
+            file.set_len(0)?;
+            Ok(allocated?)
         };
         allocate().is_err_and(|it| {
             matches!(it.kind(), io::ErrorKind::QuotaExceeded | io::ErrorKind::StorageFull)
