@@ -209,6 +209,8 @@ fn random_commands_have_the_replies_of_redis() {
     let runs = seeds(Bucket::Ordinary, 0..40).chain(seeds(Bucket::Serial, 100..110));
     for (bucket, seed) in runs.chain(seeds(Bucket::Tagged, 200..204)) {
         [cluster.addrs[0], real.addr].into_iter().for_each(empty);
+        // Both have just answered it with OK. Few seeds may not draw it again.
+        worked.insert("FLUSHDB".to_owned());
         let generator = Generator::new(seed, bucket);
         let mut run =
             Run { seed, generator, began: Instant::now(), log: Vec::new(), queued: Vec::new() };
