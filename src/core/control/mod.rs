@@ -96,7 +96,7 @@ pub use local_node::notice::{Notice, Severity};
 pub use problems::SECURE;
 pub use recovery::last_copy::OtherReplicas;
 pub use recovery::roll_call::RollCall;
-pub use reports::copying::size;
+
 pub use state::proposal::Proposal;
 pub use state::{ConfigError, ControlConfig, ControlState, Former, Moved, Predecessor, unusable};
 

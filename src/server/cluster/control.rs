@@ -211,7 +211,6 @@ impl ControlLoop {
                     self.step(Event::Tick);
                 }
                 self.check_reach();
-                self.publish_topology();
             }
         });
         self.disk.finish();
@@ -272,6 +271,8 @@ impl ControlLoop {
             return;
         }
         self.next_reach_check = now + REACH_CHECK_INTERVAL;
+        // A new view is followed at once. Other changes can wait, because the roster is as long as the ring.
+        self.publish_topology();
         self.datagrams.seek(self.control.silent());
         self.control.set_dialled(self.datagrams.failures());
         self.datagrams.update_notices(&self.context.notices);
@@ -302,7 +303,7 @@ impl ControlLoop {
     fn pass_on_shard_stats(&mut self) {
         let stats = || self.context.drivers.iter().map(Mailbox::stats);
         self.control.set_delayed(
-            stats().map(|it| it.delayed).sum::<Duration>() / self.context.shards.into(),
+            stats().map(|it| it.delayed).sum::<Duration>() / u32::from(self.context.shards),
         );
         self.control.set_key_count(stats().map(|it| it.keys).sum());
         self.control.set_keys_full(stats().any(|it| it.keys_full));

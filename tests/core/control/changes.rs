@@ -474,6 +474,19 @@ fn a_wiped_directory_takes_the_place_of_what_it_was() {
     assert!(held(ring, new.number).abs_diff(16384) < 500, "{}", held(ring, new.number));
 }
 
+/// The leader is among them, and nobody waits for its old ID to return.
+#[test]
+fn any_wiped_node_is_admitted_within_seconds() {
+    for place in 0..5 {
+        let mut net = five(48);
+        net.run(30.0);
+        net.wipe(place);
+        net.start(place);
+        let is_admitted = |net: &Net| ring(net, (place + 1) % 5).members.len() == 6;
+        assert!(net.run_until(seconds(5.0), is_admitted), "{place}");
+    }
+}
+
 /// An abort cancels only requested changes. The old node ID of a wiped node never returns, and its
 /// partitions need a new replica.
 #[test]

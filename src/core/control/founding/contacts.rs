@@ -22,6 +22,9 @@ use crate::wire::datagram::{FoundingStage, Hello, SoughtMember};
 
 /// How often all addresses are asked, with jitter of a quarter.
 const ROUND_INTERVAL: Duration = Duration::from_millis(400);
+/// With more addresses than this, the rounds are twice as far apart, because all ask all.
+const FEW_ADDRESSES_MAX: usize = 16;
+
 /// How long an answer counts, measured from when its question was sent.
 pub(super) const ANSWER_VALIDITY: Duration = Duration::from_secs(3);
 /// How long another node's call, or an address that it named, is remembered. The members of a large
@@ -77,6 +80,8 @@ pub(super) struct Contacts {
     round: u64,
     rounds: VecDeque<(u64, Now)>,
     pub next_round: Now,
+    /// The addresses of the last round.
+    asked: BTreeSet<SocketAddr>,
     answers: BTreeMap<SocketAddr, Answer>,
     /// Addresses that the nodes behind the seeds have named, and those of other founders that call.
     peers: Recent<SocketAddr>,
@@ -115,6 +120,10 @@ impl Contacts {
         addrs
     }
 
+    pub fn are_many(&self) -> bool {
+        self.answers.len() > FEW_ADDRESSES_MAX
+    }
+
     /// Sends a round of hellos, if one is due.
     pub fn ask(
         &mut self,
@@ -133,8 +142,11 @@ impl Contacts {
             self.rounds.pop_front();
         }
         // Jitter keeps nodes that were started together from sending in lockstep.
-        self.next_round = me.now + ROUND_INTERVAL.mul_f64(rng.random_range(0.75..1.25));
+        self.next_round = me.now
+            + (ROUND_INTERVAL * (1 + u32::from(self.are_many())))
+                .mul_f64(rng.random_range(0.75..1.25));
         self.expire(me);
+        self.asked = self.targets(me);
         let others = self.others(me, validity_cutoff(me.now));
         let others =
             Vec::from_iter(others.filter(|it| self.is_related(me, it) && me.has_cluster_name(it)));
@@ -143,7 +155,7 @@ impl Contacts {
         // A bound node would mistake the answer for news of the member that it is a copy of.
         let is_new = me.state.bound.is_none();
         let namesake = SoughtMember { id: me.state.id, name: me.config.name.clone() };
-        for at in self.targets(me) {
+        for &at in &self.asked {
             // One peer at a time is enough: after a few rounds every node has heard of every other.
             let peer = me.config.expect.and_then(|_| others.choose(rng)).map(|it| it.card.addr);
             let seeks = is_new.then(|| namesake.clone());
@@ -219,7 +231,7 @@ impl Contacts {
         let asked = self.rounds.iter().find(|(round, _)| *round == hello.round);
         let Some((_, asked)) = asked.copied() else { return };
         let is_overtaken = self.answers.get(&hello.at).is_some_and(|last| last.asked > asked);
-        if is_overtaken || !self.targets(me).contains(&hello.at) {
+        if is_overtaken || !self.asked.contains(&hello.at) {
             return;
         }
         // The advertised address is asked, too, to see that it works. But a member that the seeds no longer lead to must not keep itself in the table.

@@ -267,6 +267,10 @@ impl Founding {
         if self.pending != Pending::Nothing {
             return Decision::Wait;
         }
+        // A decision looks at all answers, so with many nodes there is one for each round and not for each hello.
+        if self.contacts.are_many() && me.now < self.contacts.next_round {
+            return Decision::Wait;
+        }
         if let (Some(vote), Some(ballot)) = (&me.state.vote, self.ballot) {
             return self.decide_voted(me, vote, ballot);
         }
@@ -387,11 +391,12 @@ impl Founding {
             return Err(vec![Obstacle::NotPicked]);
         }
         let hash = founders.proposal.hash();
+        let own_ring = std::cell::LazyCell::new(|| founders.proposal.ring().hash());
         for hello in founders.others {
             obstacles.extend(match hello.stage {
                 FoundingStage::Gathering => survey.address_fault(hello),
                 FoundingStage::Voted { proposal, ring } if proposal == hash => {
-                    let differs = ring != founders.proposal.ring().hash();
+                    let differs = ring != *own_ring;
                     differs
                         .then_some(Obstacle::OtherRing(&hello.card))
                         .or(survey.address_fault(hello))

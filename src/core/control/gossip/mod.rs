@@ -117,6 +117,8 @@ pub(super) struct Membership {
     pub others: BTreeMap<MemberNumber, RemoteMember>,
     /// All members, the oldest first.
     pub by_age: Vec<MemberNumber>,
+    /// The members that are down, and whose place another node has taken or waits to take.
+    pub replaced: Vec<MemberNumber>,
     /// The last member that named a later ring than this node's.
     ahead: Option<MemberNumber>,
     /// Members whose ring must be reported to the register, because they named another ring or came
@@ -182,6 +184,7 @@ impl Membership {
             held_slots: 0,
             others: BTreeMap::new(),
             by_age: Vec::new(),
+            replaced: Vec::new(),
             ahead: None,
             to_compare: BTreeSet::new(),
             numbers: BTreeMap::new(),

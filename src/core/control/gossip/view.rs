@@ -237,7 +237,9 @@ impl Membership {
         // A suspect still counts, so that a false suspicion does not change the leader.
         let live = |number: MemberNumber| {
             let rank = self.others.get(&number).and_then(|known| known.state());
-            number == self.me || rank.is_some_and(|rank| rank <= MemberState::Suspect)
+            number == self.me
+                || rank.is_some_and(|rank| rank <= MemberState::Suspect)
+                    && !self.replaced.contains(&number)
         };
         let able = |number: MemberNumber| match self.others.get(&number) {
             Some(known) => !known.cannot_lead && !known.rolled_back,

@@ -86,8 +86,8 @@ impl Leadership {
         if !core.has_quorum() {
             return Err(NoLeader::NoQuorum);
         }
-        let oldest = members.ring.members.iter().min_by_key(|m| (m.since, m.number));
-        let is_oldest = oldest.is_some_and(|member| member.number == leader);
+        let is_oldest =
+            members.by_age.iter().find(|it| !members.replaced.contains(it)) == Some(&leader);
         // Others may still reach a member that this node does not.
         let silent = |known: &RemoteMember| !known.up && !known.unreachable;
         let silent = members.others.get(&leader).is_some_and(silent);
@@ -126,7 +126,9 @@ impl Leadership {
             || !core.has_quorum();
         let unable_since = hindered.then(|| self.unable_since.unwrap_or(now));
         self.unable_since = unable_since;
+        let replaced = replaced(core);
         let Phase::Member(members) = &mut core.phase else { return };
+        members.replaced = replaced;
         // The flag reaches all members by gossip, so a brief problem is not announced.
         let unable = rests || unable_since.is_some_and(|since| now >= since + UNABLE_DELAY);
         if unable && !members.local.cannot_lead && members.leader() == members.me {
@@ -154,4 +156,18 @@ impl Leadership {
             self.stepped_down_until = Some(core.me.now + STEP_DOWN_TIME);
         }
     }
+}
+
+/// The members that will not return, because their nodes run under new IDs. Nobody waits for them to lead.
+fn replaced(core: &Core) -> Vec<MemberNumber> {
+    let Phase::Member(members) = &core.phase else { return Vec::new() };
+    let ring = &members.ring;
+    let waiting = core.ready_joiners().filter(|card| ring.member_by_id(card.id).is_none());
+    let reborn =
+        ring.members.iter().filter(|it| it.leaving && ring.is_reborn(it)).map(|it| it.number);
+    waiting
+        .filter_map(|card| core.replaced_by(ring, card))
+        .chain(reborn)
+        .filter(|it| !members.is_up(*it))
+        .collect()
 }

@@ -28,6 +28,12 @@ const BUSY_COPIES_DIVISOR: usize = 4;
 /// The least that this limit can be.
 const BUSY_COPIES_MIN: usize = 4;
 
+/// The time that a cluster is given to decide and adopt a ring. Each member handles the whole ring several
+/// times, and its size grows with the members too.
+pub(super) fn spreading_time(members: usize) -> Duration {
+    Duration::from_micros(700 * members.pow(2) as u64).min(Duration::from_millis(2_500))
+}
+
 /// Measures the node's load.
 #[derive(Debug, Default)]
 pub(in crate::control) struct Pacing {
@@ -58,9 +64,9 @@ impl Pacing {
     }
 
     /// The pause between a ring that is adopted now and the next.
-    pub(super) fn pause(&mut self, now: Now) -> Duration {
+    pub(super) fn pause(&mut self, now: Now, members: usize) -> Duration {
         self.sample(now);
-        if self.is_busy { BUSY_RING_INTERVAL } else { RING_INTERVAL }
+        spreading_time(members).max(if self.is_busy { BUSY_RING_INTERVAL } else { RING_INTERVAL })
     }
 }
 
@@ -74,7 +80,7 @@ mod tests {
         let mut pace = |ms: u64, delayed_ms: u64| {
             pacing.delayed += Duration::from_millis(delayed_ms);
             (
-                pacing.pause(Duration::from_millis(ms)).as_millis(),
+                pacing.pause(Duration::from_millis(ms), 3).as_millis(),
                 [32, 64, 400].map(|partitions| pacing.copies(partitions)),
             )
         };

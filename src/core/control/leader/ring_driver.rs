@@ -67,8 +67,12 @@ impl RingDriver {
     pub(in crate::control) fn on_ring_adopted(&mut self, core: &Core, ring: &Ring) {
         self.forget_reports(core, ring);
         // Each ring costs every node several fsyncs, so the steps of a rebalancing are batched.
-        let moves = ring.partitions.iter().any(|it| it.change.is_some() || !it.former.is_empty());
-        let pause = self.pacing.pause(core.me.now);
+        // A new member also needs a moment to save its first ring, and cannot vote before that.
+        let moves = ring
+            .partitions
+            .iter()
+            .any(|it| it.change.is_some() || it.goal.is_some() || !it.former.is_empty());
+        let pause = self.pacing.pause(core.me.now, ring.members.len());
         let pause = if moves { pause } else { Duration::ZERO };
         (self.attempts, self.next_attempt) = (0, core.me.now + pause);
         self.awaits_reports = false;
@@ -277,7 +281,8 @@ impl RingDriver {
         let wait = wait * f64::from(1 << self.attempts.min(MAX_RETRY_DOUBLINGS));
         leadership.note_failed_attempts(core, self.attempts);
         self.attempts += 1;
-        self.next_attempt = core.me.now + Duration::from_secs_f64(wait);
+        self.next_attempt = core.me.now
+            + Duration::from_secs_f64(wait).max(super::pacing::spreading_time(ring.members.len()));
         let sentence = format!("proposing epoch {}: {}", next.epoch, describe_change(&ring, &next));
         core.effects.push(Effect::Log(log::Level::Info, sentence));
         let (living, mut out) = (core.live_voters(), Vec::new());

@@ -147,6 +147,9 @@ fn is_site(ring: &Ring, zone: &str) -> bool {
 
 fn is_cut_off(ring: &Ring, roster: &Roster) -> bool {
     let up = roster.members.iter().filter(|entry| entry.is_up);
+    if 2 * up.clone().count() >= ring.members.len() {
+        return false;
+    }
     let peers =
         up.map(|entry| (entry.number, Peer { liveness: Liveness::Up, shards: 1 })).collect();
     let view = View {

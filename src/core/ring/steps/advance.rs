@@ -397,10 +397,13 @@ fn all_sets(partition: &Partition) -> Vec<Vec<MemberNumber>> {
 impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
     /// Removes leaving members that hold no partitions and no hints.
     fn remove_departed(&self, next: &mut Ring) {
-        // A lost or missing member need not drop its copies first, because partitions are complete
+        // A lost, wiped or missing member need not drop its copies first, because partitions are complete
         // without it. Nor need it deliver its hints.
-        let not_awaited =
-            |number: MemberNumber| self.ring.lost.contains(&number) || self.progress.misses(number);
+        let not_awaited = |number: MemberNumber| {
+            self.ring.lost.contains(&number)
+                || self.progress.misses(number)
+                || !(self.is_up)(number) && self.ring.never_answers(number)
+        };
         let mut busy: Vec<MemberNumber> = Vec::new();
         for partition in &next.partitions {
             busy.extend(partition.parties().iter().filter(|party| {
