@@ -94,28 +94,38 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
 
     assert_eq!(ann.stop(), 0);
     let ann = start(0, &[]);
-    until_shown("\nringdove_ring_protocol 9\n", || metrics(&bob));
+    until_shown("\nringdove_ring_protocol 10\n", || metrics(&bob));
     bob.run(&["bucket", "set", "b", "--available"]).with(0);
     bob.run(&["set", "add", "tags", "tea"]).with(0);
     assert_eq!((ann.stop(), bob.stop()), (0, 0));
-    assert_eq!([format_of(&data[0]), format_of(&data[1])], [6, 6]);
+    assert_eq!([format_of(&data[0]), format_of(&data[1])], [7, 7]);
 
     let backup = dir.path().join("backup");
     let paths = [&backup, &data[0]].map(|path| path.to_str().expect("UTF-8"));
     run(&["backup", paths[0], "--data", paths[1]]).with(0);
-    assert_eq!(format_of(&backup), 6);
+    assert_eq!(format_of(&backup), 7);
 }
 
-/// The fixture is the directory of a stopped node of the release that has protocol 8.
 #[test]
 fn a_directory_of_format_5_opens_whole_and_is_upgraded() {
+    fixture_opens_whole_and_is_upgraded(5);
+}
+
+#[test]
+fn a_directory_of_format_6_opens_whole_and_is_upgraded() {
+    fixture_opens_whole_and_is_upgraded(6);
+}
+
+/// The fixture is the directory of a stopped node of the release that brought this format.
+fn fixture_opens_whole_and_is_upgraded(format: u8) {
     let dir = directory();
-    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/directory-format-5.tar.gz");
-    output_of(Command::new("tar").args(["-xzf", fixture]).current_dir(dir.path()));
-    let data = dir.path().join("format-5");
-    assert_eq!(format_of(&data), 5);
+    let fixture =
+        format!("{}/tests/fixtures/directory-format-{format}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    output_of(Command::new("tar").args(["-xzf", &fixture]).current_dir(dir.path()));
+    let data = dir.path().join(format!("format-{format}"));
+    assert_eq!(format_of(&data), format);
     let peer = Peer::start(&data);
-    until_shown("\nringdove_ring_protocol 9\n", || metrics(&peer));
+    until_shown("\nringdove_ring_protocol 10\n", || metrics(&peer));
     for (command, expected) in [
         ("get greeting", "hello"),
         ("get cart --all", "tea, milk\ntea, bread\n"),
@@ -129,7 +139,7 @@ fn a_directory_of_format_5_opens_whole_and_is_upgraded() {
     assert_eq!(peer.typed("keys -b many").with(0).out.lines().count(), 1500);
     assert!(peer.typed("bucket list").with(0).out.contains("notes"));
     assert_eq!(peer.stop(), 0);
-    assert_eq!(format_of(&data), 6);
+    assert_eq!(format_of(&data), 7);
 }
 
 #[test]

@@ -101,6 +101,16 @@ restart() {
     RINGDOVE=$2 start_peer "$1"
     all_see_each_other
 }
+# replace PEER BINARY: wipes a node, which joins again and copies from the others.
+replace() {
+    stop_peer "$1"
+    rm -r "${NAMES[$1]}"
+    RINGDOVE=$2 start_peer "$1"
+    at "$1" status --wait 2m >/dev/null
+    "$NEW" --endpoint "127.0.0.1:${PORT[$1]}" resume --wait 2m >/dev/null
+    all_see_each_other
+    cut -f 1 words.tsv | at "$1" get --lines - -r one | cmp - words.tsv
+}
 expiry() { at "$1" get session -r all -o json | grep -o '"expires[a-z_]*":[^,}]*'; }
 
 say "three nodes of the old release"
@@ -146,7 +156,11 @@ if $is_first; then
     RINGDOVE=$NEW start_peer 1
     all_see_each_other
 else
-    restart 1 "$OLD"
+        restart 1 "$OLD"
+    say "a node of each release is replaced"
+    replace 1 "$OLD"
+    replace 2 "$NEW"
+
 fi
 check back
 expect "a setting before the switch" "$setting_exit" exit_code "$NEW" --endpoint "$SEEDS" bucket set pages --coordinator any
