@@ -21,6 +21,7 @@ mod rings;
 pub mod rules;
 pub mod shell;
 pub mod timeouts;
+pub mod units;
 
 pub mod causality;
 pub mod resp;

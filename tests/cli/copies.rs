@@ -230,3 +230,18 @@ fn impossible_copies_are_refused_and_a_repeated_change_changes_nothing() {
     assert_eq!(peer.run(&apply).with(0).json()["changed"], false);
     assert_eq!(peer.run(&["ring", "-o", "json"]).with(0).json()["copies"], 1);
 }
+
+#[test]
+fn the_copy_rate_outlasts_a_restart() {
+    let dir = directory();
+    let rate = |peer: &Peer| peer.typed("copy-rate -o json").with(0).out;
+    let peer = Peer::start(dir.path());
+    peer.typed("copy-rate 8Mbit").with(0);
+    peer.typed("copy-rate 8").with(2);
+    assert_eq!(peer.stop(), 0);
+
+    let peer = Peer::start(dir.path());
+    assert_eq!(rate(&peer), "{\"bytes_per_second\":1000000}\n");
+    peer.typed("copy-rate off").with(0);
+    assert_eq!(rate(&peer), "{\"bytes_per_second\":null}\n");
+}

@@ -7,7 +7,7 @@ use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
 /// Each part, and what it may use.
-const LAYERS: [(&str, &str); 27] = [
+const LAYERS: [(&str, &str); 28] = [
     ("checksum", ""),
     ("fields", ""),
     ("key", ""),
@@ -26,12 +26,13 @@ const LAYERS: [(&str, &str); 27] = [
     ("storage", "checksum fields key pack rules causality ring types"),
     ("expiry", "key rules causality ring wire"),
     ("shard", "fields key pack rules causality ring types wire storage expiry timeouts"),
-    ("control", "checksum fields key pack rules causality ring types wire timeouts"),
+    ("units", ""),
+    ("control", "units checksum fields key pack rules causality ring types wire timeouts"),
     ("security", "key wire rt text"),
     ("dial", "rt security"),
     ("client", "fields key pack rules causality ring types wire rt security dial timeouts"),
     ("merge", "wire text"),
-    ("render", "fields key pack rules causality ring types wire storage client merge"),
+    ("render", "units fields key pack rules causality ring types wire storage client merge"),
     ("http", "key causality ring types wire client render security text"),
     (
         "server",
@@ -39,7 +40,7 @@ const LAYERS: [(&str, &str); 27] = [
     ),
     (
         "cli",
-        "fields key pack rules causality ring types wire resp storage render merge server client rt security dial text timeouts",
+        "fields key pack rules causality ring types wire resp storage units render merge server client rt security dial text timeouts",
     ),
 ];
 

@@ -25,7 +25,8 @@ pub(crate) async fn plan(
         Some(bytes) => Some(bytes),
         None => data_bytes(&client).await?,
     };
-    let volume = render::Volume { bytes, per_second: args.rate };
+    let limit = client.placement().await?.and_then(|it| it.copy_rate);
+    let volume = render::Volume { bytes, per_second: args.rate.min(limit.unwrap_or(u64::MAX)) };
     output.advise(&match output.format {
         Format::Table => {
             let does = how_to_apply(&id, &plan.info, &args.change);

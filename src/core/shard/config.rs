@@ -187,7 +187,7 @@ impl Default for ShardConfig {
             slow_peer_factor: 16,
             offer_bytes_min: 4 << 10,
             whole_page_bytes_max: 1 << 20,
-            source_turn_bytes: 1 << 20,
+            source_turn_bytes: 256 << 10,
             ask_timeout: Duration::from_secs(5),
             page_bytes: 1 << 20,
             range_context_keys_min: 4,

@@ -67,7 +67,7 @@ pub use files::read_only::ReadOnlyDisk;
 pub use files::real::{RealDisk, RealMake, RealSync};
 pub use index::deadlines::{Due, Expiry};
 pub use index::options::{IndexOptions, IndexStats};
-pub use index::range_contexts::RangeContext;
+
 pub use index::summary::Collection;
 pub use log::checkpoint::Counters;
 pub use repair::dump::{dump, is_foreign};
@@ -83,8 +83,8 @@ pub use store::jobs::{SegmentJob, SegmentJobResult, SyncJob};
 pub use store::listed::IndexedKey;
 pub use store::{Opened, Options, Store};
 pub use types::{
-    Batch, Body, HintHead, HintId, KeyUse, LogEnd, Position, ReadResult, ValuePointer,
-    VictimSegments,
+    Batch, Body, HintHead, HintId, KeyUse, LogEnd, Position, RangeContext, ReadResult,
+    ValuePointer, VictimSegments,
 };
 
 crate::released_names!(storage);

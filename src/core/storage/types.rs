@@ -3,7 +3,7 @@
 //! Not here: the records in which they are written (`record`).
 
 use super::ReadTicket;
-use crate::causality::{Delta, Value};
+use crate::causality::{Delta, DotSet, Value};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
@@ -104,4 +104,25 @@ pub struct KeyUse {
     pub token: Token,
     /// Whether the command changes nothing.
     pub only_reads: bool,
+}
+
+/// A residual context of all keys in a range, including those without an entry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RangeContext {
+    /// The range begins after this position, or at the start of the slot.
+    pub after: Option<Position>,
+    /// Its last position.
+    pub last: Position,
+    /// The dots that each key of the range has, or has seen replaced.
+    pub context: DotSet,
+}
+
+impl RangeContext {
+    pub(in crate::storage) fn slot(&self) -> Slot {
+        self.last.0.slot()
+    }
+
+    pub(in crate::storage) fn contains(&self, at: &Position) -> bool {
+        self.after.as_ref().is_none_or(|after| at > after) && *at <= self.last
+    }
 }

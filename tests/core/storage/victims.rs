@@ -8,7 +8,7 @@ use rand::{RngExt, SeedableRng};
 use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
 use ringdove::key::Key;
 use ringdove::ring::{Slot, Token};
-use ringdove::storage::{Body, Counters, MemoryDisk, Options, Store, salvage};
+use ringdove::storage::{Body, Counters, MemoryDisk, Options, RangeContext, Store, salvage};
 
 use crate::compaction::{compact_as, pointer, put, put_for, segments};
 use crate::golden::{fixture, golden};
@@ -85,6 +85,34 @@ fn the_last_hint_stays_in_an_older_segment() {
     fill(&mut store);
     churn(&mut store, 30..80);
     assert!(open(&disk).0.hint(hint).is_some());
+}
+
+#[test]
+fn a_range_context_is_kept_until_the_clock_has_its_dots() {
+    let disk = MemoryDisk::new(0);
+    let (mut store, _) = open(&disk);
+    let (slot, key) = named("copied");
+    let context = DotSet::of(dot(5));
+    let range =
+        RangeContext { after: None, last: (Token::of(&key), key), context: context.clone() };
+    let recovered = || Vec::from_iter(open(&disk).0.range_contexts(slot).cloned());
+    store.stage_range_context(range.clone());
+    settle(&mut store);
+    drop(store);
+    let expected = [range];
+    assert_eq!(recovered(), expected);
+
+    let (mut store, _) = open(&disk);
+    churn(&mut store, 30..130);
+    drop(store);
+    assert!(segments(&disk)[0] > 1, "{:?}", segments(&disk));
+    assert_eq!(recovered(), expected);
+
+    let (mut store, _) = open(&disk);
+    store.stage_clock(slot, &context);
+    settle(&mut store);
+    drop(store);
+    assert_eq!(recovered(), []);
 }
 
 #[test]

@@ -11,28 +11,11 @@ use crate::control::local_node::notice::{Notice, Severity};
 use crate::control::problems::{Found, Problem};
 use crate::control::ring_analysis::progress_estimate::roughly;
 use crate::ring::MemberNumber;
+use crate::units::size;
 use crate::wire::{CopyLimit, CopyProgress, StuckCause, StuckCopy};
 
 /// About the time that the steps of the ring take after the last byte.
 const LAST_STEPS: Duration = Duration::from_secs(1);
-
-/// A size with a binary unit: `312 bytes`, `4.0 KiB`, `1.2 MiB`.
-pub fn size(bytes: u64) -> String {
-    const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
-    match bytes {
-        1 => return "1 byte".to_owned(),
-        0 | 2..1000 => return format!("{bytes} bytes"),
-        1000..1024 => return format!("1,{:03} bytes", bytes - 1000),
-        _ => {}
-    }
-    let mut amount = bytes as f64 / 1024.0;
-    let mut unit = 0;
-    while amount >= 1024.0 && unit + 1 < UNITS.len() {
-        amount /= 1024.0;
-        unit += 1;
-    }
-    format!("{amount:.1} {}", UNITS[unit])
-}
 
 fn copies(core: &Core) -> impl Iterator<Item = (MemberNumber, &CopyProgress)> {
     core.recovering.iter().map(|(member, it)| (*member, &it.copy))

@@ -14,7 +14,7 @@
 
 mod availability;
 pub(super) mod clocks;
-pub(super) mod copying;
+mod copying;
 mod find_problems;
 mod placement;
 mod roster;

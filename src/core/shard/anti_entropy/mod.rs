@@ -35,6 +35,7 @@ mod apply;
 mod compare;
 mod delete_log;
 mod downloads;
+mod exchange;
 mod healing;
 mod page;
 mod progress;
@@ -58,8 +59,8 @@ use crate::causality::DotSet;
 use crate::ring::{Epoch, MemberNumber, Ring, Slot, View};
 
 use delete_log::{PeerClocks, TrimPass};
+use exchange::Exchange;
 use healing::Healing;
-use page::Exchange;
 use queue::PullQueue;
 use sources::Detours;
 

@@ -27,11 +27,12 @@ use std::collections::BTreeMap;
 
 use super::AntiEntropy;
 use super::apply::{apply_page, drop_late_values, is_valid_page, shorten_page};
+use super::exchange::Exchange;
 use super::pull::{REQUEST_BYTES_MAX, note_staged, on_answer};
 use super::sizes::{DOT_BYTES, ENTRY_OVERHEAD, page_size, position, set_bytes};
 use crate::causality::{Dot, DotSet, Entry};
 use crate::key::Key;
-use crate::ring::{Epoch, MemberNumber, Slot, Token, View};
+use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::{AfterRead, PendingPage, PendingPush};
@@ -40,67 +41,11 @@ use crate::shard::local_replica::written::as_written;
 use crate::shard::replies::Head;
 use crate::storage::{Position, ValuePointer};
 use crate::wire::{
-    AntiEntropyPage, CopyLimit, Decline, PageLimits, PageRequest, PeerMessage, Store, StoreReason,
+    AntiEntropyPage, Decline, PageLimits, PageRequest, PeerMessage, Store, StoreReason,
 };
 
 /// A requester that lacks more deletes of members than fit into this many steps gets a full list.
 const DELETE_STEPS_MAX: usize = 4;
-
-/// The state of a slot that is being pulled from a peer.
-#[derive(Debug, Clone)]
-pub(in crate::shard) struct Exchange {
-    pub(in crate::shard) peer: MemberNumber,
-    pub(in crate::shard) slot: Slot,
-    /// A random number that the pages of this exchange repeat.
-    pub(in crate::shard) nonce: u64,
-    /// The key at which the last page ended.
-    pub(in crate::shard) after: Option<Key>,
-    /// The peer's clock when the exchange began.
-    pub(in crate::shard) began: Option<DotSet>,
-    /// The epoch of the peer's ring when the exchange began.
-    pub(in crate::shard) epoch: Option<Epoch>,
-    /// The local clock after the previous page, if any page so far was part of a full list.
-    pub(in crate::shard) had: Option<DotSet>,
-    /// Whether a request waits for the exchange. No round has told whether its peer is recovering.
-    pub(in crate::shard) is_urgent: bool,
-    /// The peer of the first page.
-    pub(super) first_source: MemberNumber,
-    /// Whether its end shows that the slot has caught up with that peer.
-    pub(super) is_proof: bool,
-    /// Whether that peer only shares the work of another, which is asked if this one has nothing.
-    pub(super) is_substitute: bool,
-    pub(super) may_change_source: bool,
-    pub(super) bytes_from_source: u64,
-    /// A part of the local clock that is cheap to send with each request.
-    pub(super) small_clock: Option<DotSet>,
-}
-
-impl Exchange {
-    pub(super) fn new(slot: Slot, peer: MemberNumber, nonce: u64) -> Self {
-        Exchange {
-            peer,
-            slot,
-            nonce,
-            after: None,
-            began: None,
-            epoch: None,
-            had: None,
-            is_urgent: false,
-            first_source: peer,
-            is_proof: true,
-            is_substitute: false,
-            may_change_source: false,
-            bytes_from_source: 0,
-            small_clock: None,
-        }
-    }
-
-    /// Leaves the rest to the first source, because another has failed. Returns `false` if it was the first.
-    pub(super) fn return_to_first_source(&mut self) -> bool {
-        self.may_change_source = false;
-        std::mem::replace(&mut self.peer, self.first_source) != self.first_source
-    }
-}
 
 /// How many times the usual maximum a page may have if it is fetched in pieces.
 const OFFERED_PAGE_FACTOR: u64 = 6;
@@ -214,6 +159,7 @@ impl AntiEntropy {
             head,
             epoch,
             retired: core.store.retired().count(),
+            asked_at: core.now.elapsed,
             page,
             entries: plan.entries,
         };
@@ -243,9 +189,7 @@ impl AntiEntropy {
                 core.count_copied(bytes);
             }
         }
-        if head.token == PageLimits::WAITED_FOR_DISK {
-            core.copying.meter.on_limit(CopyLimit::SourceDisk, core.now.elapsed);
-        }
+        core.copying.meter.source_disk_time += PageLimits::wait_in(head.token);
         let is_new = !page.clock.is_within(core.store.clock(head.slot));
         let mut has_range = false;
         if is_valid {
@@ -447,14 +391,9 @@ fn changed_subkeys(core: &Core, slot: Slot, theirs: &DotSet) -> Option<Vec<Key>>
     Some(keys)
 }
 
-/// Sends or offers a page whose values were read. `has_waited` says whether they came from the disk.
-pub(in crate::shard) fn send_page(
-    core: &mut Core,
-    pending: PendingPage,
-    mut values: Values,
-    has_waited: bool,
-) {
-    let PendingPage { to, head, epoch, retired, mut page, entries } = pending;
+/// Sends or offers a page whose values were read.
+pub(in crate::shard) fn send_page(core: &mut Core, pending: PendingPage, mut values: Values) {
+    let PendingPage { to, head, epoch, retired, asked_at, mut page, entries } = pending;
     if !core.is_page_current(head.slot, epoch, retired) {
         return core.send(to, head, PeerMessage::Declined(Decline::OtherRing));
     }
@@ -462,8 +401,7 @@ pub(in crate::shard) fn send_page(
         entries.into_iter().map(|(key, entry)| (key, entry.map(|dot, _| values.remove(&dot))));
     page.entries = filled.collect();
     let limits = PageLimits::of(head.token).filter(|_| core.has_copying());
-    let head =
-        Head { token: if has_waited { PageLimits::WAITED_FOR_DISK } else { Token(0) }, ..head };
+    let head = Head { token: PageLimits::token_of_wait(core.now.elapsed - asked_at), ..head };
 
     let most = limits
         .map_or(u64::MAX, |it| u64::from(it.frame_bytes).min(core.config.whole_page_bytes_max));

@@ -11,7 +11,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::AntiEntropy;
-use super::page::Exchange;
+use super::exchange::Exchange;
 use super::queue::Urgency;
 use super::sizes::set_bytes;
 use crate::ring::{MemberNumber, Slot};
@@ -380,6 +380,7 @@ pub(super) fn on_request(core: &mut Core, id: u64, peer: MemberNumber, bytes: u6
 
 /// Corrects that charge by the bytes that it has brought.
 pub(super) fn on_answer(core: &mut Core, id: u64, bytes: u64) {
+    core.copying.meter.request_time += core.copying.window.age(core.now.elapsed, id);
     if let Some(charged) = core.copying.window.on_answer(core.now.elapsed, id) {
         core.charge_copy_rate(bytes as i64 - charged as i64);
     }

@@ -17,7 +17,7 @@
 use std::collections::BTreeMap;
 
 use super::AntiEntropy;
-use super::page::Exchange;
+use super::exchange::Exchange;
 use super::pull::REQUESTS_PER_WINDOW;
 use crate::ring::{MemberNumber, Slot};
 use crate::shard::core::Core;
@@ -76,7 +76,8 @@ impl AntiEntropy {
         let nearest = self.detours.source(core, slot, queued_for, self.healing.is_active());
         // After a cut between zones, only particular replicas have what is missing.
         exchange.may_change_source = !is_second_pull && !self.healing.is_active();
-        let is_shared = exchange.may_change_source && self.slots_to_pull() >= REQUESTS_PER_WINDOW;
+        let is_shared = exchange.may_change_source
+            && self.slots_to_pull() * usize::from(core.config.shards) >= REQUESTS_PER_WINDOW;
         exchange.peer = if is_shared { self.least_busy(core, slot, nearest) } else { nearest };
         exchange.first_source = exchange.peer;
         // A peer that was asked without a round has not said whether it is recovering.
@@ -114,6 +115,10 @@ impl AntiEntropy {
                 )
         };
         let all = [peer].into_iter().chain(partition.row.iter().copied().filter(is_fit));
-        all.min_by_key(|it| core.copying.window.load_of(*it)).unwrap_or(peer)
+        // The shards of a node know nothing of each other, so a tie must not go to the same replica in all.
+        all.min_by_key(|it| {
+            (core.copying.window.load_of(*it), partition.coordinator_rank(slot, *it))
+        })
+        .unwrap_or(peer)
     }
 }

@@ -86,7 +86,6 @@ impl Shard {
     /// Runs the continuation of a disk read. Values that could not be read are missing from the
     /// load.
     pub(in crate::shard) fn after_read(&mut self, load: Load<AfterRead>) {
-        let has_waited = load.has_waited();
         let Load { values, failed, then, .. } = load;
         if let Some(why) = &failed {
             log::error!("shard {}: a value cannot be read: {why}", self.core.config.shard);
@@ -103,7 +102,7 @@ impl Shard {
             AfterRead::ReadRepair(lacking) => send_repairs(core, lacking, values),
             AfterRead::DeliverHint(id) => self.hints.deliver(core, id, values, whole),
             AfterRead::Page(page) => match whole {
-                true => send_page(core, page, values, has_waited),
+                true => send_page(core, page, values),
                 false => decline_page(core, page, values),
             },
             AfterRead::Push(push) => push_values(core, push, values),

@@ -109,6 +109,9 @@ struct Sample {
 pub(in crate::shard) struct Meter {
     copied: CopiedBytes,
     samples: VecDeque<Sample>,
+    /// How long recent requests have taken in all, and how much of that their sources waited for the disk.
+    pub(in crate::shard) request_time: Duration,
+    pub(in crate::shard) source_disk_time: Duration,
     /// What has delayed a request last, and until when that counts.
     limit: Option<(CopyLimit, Duration)>,
     /// The slots that were left to copy in the last round.
@@ -128,6 +131,8 @@ impl Meter {
     ) {
         if self.samples.back().is_none_or(|last| now >= last.at + SECOND) {
             self.samples.push_back(Sample { at: now, copied: self.copied.all, worked });
+            self.request_time /= 2;
+            self.source_disk_time /= 2;
             if self.samples.len() > SAMPLES_MAX {
                 self.samples.pop_front();
             }
@@ -174,7 +179,13 @@ impl Meter {
             rate: first.map_or(0, |first| {
                 ((self.copied.all - first.copied) as f64 / (now - first.at).as_secs_f64()) as u64
             }),
-            limit: held_by.max(is_busy.then_some(CopyLimit::Processor)).unwrap_or_default(),
+            limit: held_by.max(is_busy.then_some(CopyLimit::Processor)).unwrap_or(
+                if 2 * self.source_disk_time > self.request_time {
+                    CopyLimit::SourceDisk
+                } else {
+                    CopyLimit::Network
+                },
+            ),
             stuck: is_stuck.then(|| StuckCopy {
                 cause: self.failure.unwrap_or(StuckCause::NoSource),
                 seconds: idle.as_secs(),

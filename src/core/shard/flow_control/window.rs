@@ -144,6 +144,11 @@ impl Window {
         self.in_flight += bytes;
     }
 
+    /// For how long a request has been in flight.
+    pub(in crate::shard) fn age(&self, now: Duration, id: u64) -> Duration {
+        self.requests.get(&id).map_or(Duration::ZERO, |it| now - it.sent_at)
+    }
+
     fn take(&mut self, id: u64) -> Option<Request> {
         let request = self.requests.remove(&id)?;
         self.in_flight -= request.bytes;

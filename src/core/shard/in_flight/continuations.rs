@@ -263,6 +263,7 @@ pub(in crate::shard) struct PendingPage {
     pub(in crate::shard) epoch: Epoch,
     /// How many actors were retired then.
     pub(in crate::shard) retired: u32,
+    pub(in crate::shard) asked_at: std::time::Duration,
     pub(in crate::shard) page: AntiEntropyPage,
     pub(in crate::shard) entries: Vec<(Key, Entry<ValuePointer>)>,
 }

@@ -33,11 +33,6 @@ pub(in crate::shard) struct Load<T> {
 }
 
 impl<T> Load<T> {
-    /// Whether any value had to come from the disk.
-    pub(in crate::shard) fn has_waited(&self) -> bool {
-        !self.segments.is_empty()
-    }
-
     /// Decodes the values of one read, which begins with the first of them.
     fn decode(&mut self, store: &Store, wanted: &[(Dot, ValuePointer)], bytes: &Bytes) {
         for (dot, pointer) in wanted {

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use crate::causality::Actor;
 use crate::ring::steps::{Report, Stage};
-use crate::ring::{Epoch, MemberNumber, Slot, View};
+use crate::ring::{Epoch, MemberNumber, Partition, Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
@@ -69,12 +69,28 @@ pub(in crate::shard) struct OutgoingSlots {
     /// Answers to other nodes' handoffs: clocks that are sent once they are durable.
     waiting: BTreeMap<u64, (MemberNumber, Head, Epoch, Clocks)>,
     next: u64,
+    /// Whether slots were dropped whose space has not been reclaimed.
+    pub(super) has_dropped: bool,
 }
 
 impl OutgoingSlots {
     /// Whether any copy here will or may be dropped.
     pub(in crate::shard) fn has_outgoing(&self) -> bool {
         !self.slots.is_empty()
+    }
+
+    /// Frees the space of the dropped slots, unless more will follow. Their values are spread over the whole
+    /// log, so that would be rewritten for each few partitions.
+    pub(super) fn reclaim_space(&mut self, core: &mut Core, view: &View) {
+        let will_drop = |at: &Partition| {
+            at.former.contains(&view.me)
+                || at.row.contains(&view.me)
+                    && at.goal.as_ref().is_some_and(|goal| !goal.contains(&view.me))
+        };
+        if self.has_dropped && (view.ring.paused || !view.ring.partitions.iter().any(will_drop)) {
+            self.has_dropped = false;
+            core.store.reclaim_space();
+        }
     }
 
     /// The replicas that are up and have not confirmed a stray copy. No ring step waits for them.

@@ -16,6 +16,7 @@ impl Shard {
         for slot in self.outgoing.on_view(&self.core, view) {
             self.drop_if_without_clock(slot);
         }
+        self.outgoing.reclaim_space(&mut self.core, view);
         // A step may be complete at once, for example if this shard has nothing to copy or drop.
         for index in 0..view.ring.partitions.len() {
             self.core.report_transition(view, index);
@@ -60,7 +61,8 @@ impl Shard {
         }
         // Once for all slots, because this looks at every outgoing one.
         if self.core.metrics.slots_dropped > dropped_before {
-            self.core.store.reclaim_space();
+            self.outgoing.has_dropped = true;
+            self.outgoing.reclaim_space(&mut self.core, view);
             self.outgoing.report_delivered(&mut self.core, &self.hints);
         }
         if !self.core.abandoned_runs.is_empty() {

@@ -373,3 +373,44 @@ fn drop_deleted(core: &mut Core, repair: &ValueRepair, fetched: &Fetched) {
         core.apply(repair.slot, &repair.key, delta);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causality::Actor;
+    use crate::shard::ShardConfig;
+    use crate::storage::{MemoryDisk, Options, Store};
+
+    #[test]
+    fn a_scan_ends_in_half_its_interval_whatever_the_size_and_goes_on_after_restarts() {
+        const INTERVAL: Duration = Duration::from_secs(1_000);
+        for keys in [300, 3_000] {
+            let (mut store, _) =
+                Store::open(MemoryDisk::new(0), Options::default()).expect("it is empty");
+            for counter in 1..=keys {
+                let key = Key::new("default", &u64::to_le_bytes(counter)).expect("a key");
+                let dot = Dot::new(Actor::new(1, 1), counter);
+                let entry =
+                    Entry::from_parts(vec![(dot, Body::New(Value::default()))], DotSet::EMPTY);
+                store.stage_entry(Token::of(&key).slot(), &key, &[dot], &[], entry);
+            }
+            let mut core = Core::new(
+                store,
+                ShardConfig { scrub_interval: INTERVAL, scrub_bytes: 1, ..ShardConfig::default() },
+            );
+            let mut scrub = Scrub::default();
+            let mut read = Vec::new();
+            while core.now.elapsed <= INTERVAL * 3 / 2 {
+                scrub.scan_next(&mut core);
+                read.extend(scrub.busy.iter().cloned());
+                let saved = scrub.save(&core).expect("it has a schedule");
+                let elapsed = scrub.next_deadline().expect("it has a schedule");
+                let now = Now { elapsed, wall_ms: elapsed.as_millis() as u64 };
+                core.now = now;
+                scrub = Scrub::default();
+                scrub.restore(&mut core, now, &saved);
+            }
+            assert_eq!([read.len(), BTreeSet::from_iter(read).len()], [keys as usize; 2]);
+        }
+    }
+}

@@ -160,6 +160,9 @@ fn pulled_beside_writes_of(wait: Duration) -> usize {
     plan.config.anti_entropy_interval = Duration::from_millis(200);
     (plan.config.copy_rate_min, plan.config.copy_rate_max) = (10_000, 400_000);
     let mut cluster = Cluster::new(plan);
+    // This network takes no time, so without a limit the copy would end before the first write.
+    std::sync::Arc::make_mut(&mut cluster.ring).copy_rate = Some(400_000);
+    cluster.all_learn();
     let mut request = 0;
     let mut write_at_two = |cluster: &mut Cluster, wait: Duration| {
         request += 1;

@@ -9,8 +9,8 @@ use crate::key::Key;
 use crate::ring::steps::{Limits, Newcomer, Progress, RingChange, advance, apply_changes};
 use crate::ring::{Epoch, Member, Ring, Slot, Token};
 use crate::rings::{member, ring_of};
-use crate::shard::{Metrics, ShardConfig};
-use crate::wire::{Basis, Frame, Level, Put, Request};
+use crate::shard::Metrics;
+use crate::wire::{Basis, CopyLimit, CopyProgress, Count, Frame, Level, Put, Request, StuckCause};
 
 /// The leader decides at most one ring in this time.
 const RING_INTERVAL: Duration = Duration::from_millis(200);
@@ -31,11 +31,11 @@ fn key(number: u64) -> Key {
 
 impl Join {
     /// Founds a cluster, writes `keys` values of 1,000 bytes, and admits one more node.
-    fn begin(founders: u16, keys: u64, config: ShardConfig) -> Self {
+    fn begin(founders: u16, keys: u64, copy_rate: Option<u64>) -> Self {
         let newcomer = founders + 1;
-        let cluster = Cluster::new(Plan { nodes: newcomer, config, ..Plan::default() });
+        let cluster = Cluster::new(Plan { nodes: newcomer, ..Plan::default() });
         let mut join = Join { cluster, newcomer, progress: Progress::default(), rings: 0 };
-        join.decide(ring_of((1..=founders).map(member)).with_all_features());
+        join.decide(Ring { copy_rate, ..ring_of((1..=founders).map(member)).with_all_features() });
         (1..=keys).for_each(|number| join.write(number));
         join.rings = 0;
         let Member { id, name, addr, zone, weight, .. } = member(newcomer);
@@ -110,17 +110,12 @@ impl Join {
     }
 }
 
-/// Settings with which a node copies exactly this many bytes per second.
-fn copying_at(rate: u64) -> ShardConfig {
-    ShardConfig { copy_rate_min: rate, copy_rate_max: rate, ..ShardConfig::default() }
-}
-
 const MINUTE: Duration = Duration::from_secs(60);
 
 #[test]
 fn an_empty_join_takes_a_few_rings_at_any_size() {
     for founders in [3, 24] {
-        let mut join = Join::begin(founders, 0, ShardConfig::default());
+        let mut join = Join::begin(founders, 0, None);
         let took = join.run(MINUTE);
         println!("{founders} founders: {} rings, {took:?}", join.rings);
         // Admit, prepare, settle, end the step, and drop the goal. One more ring has only the
@@ -134,7 +129,7 @@ fn an_empty_join_takes_a_few_rings_at_any_size() {
 fn a_join_with_data_takes_as_long_as_its_bytes_at_the_permitted_rate() {
     const RATE: u64 = 50_000;
     for (founders, keys) in [(3, 200), (8, 600)] {
-        let mut join = Join::begin(founders, keys, copying_at(RATE));
+        let mut join = Join::begin(founders, keys, Some(RATE));
         let took = join.run(MINUTE).as_secs_f64();
         let copied = join.metrics().bytes_copied;
         let paced = copied as f64 / RATE as f64;
@@ -148,7 +143,7 @@ fn a_join_with_data_takes_as_long_as_its_bytes_at_the_permitted_rate() {
 
 #[test]
 fn a_pause_stops_the_copying() {
-    let mut join = Join::begin(3, 300, copying_at(20_000));
+    let mut join = Join::begin(3, 300, Some(20_000));
     join.run(Duration::from_secs(3));
     join.change(RingChange::Pause);
     join.run(Duration::from_secs(2));
@@ -163,7 +158,7 @@ fn a_pause_stops_the_copying() {
 
 #[test]
 fn peers_that_have_not_answered_are_asked_only_in_turn() {
-    let mut join = Join::begin(24, 0, ShardConfig::default());
+    let mut join = Join::begin(24, 0, None);
     join.cluster.held_kind = Some("SlotHashes".to_owned());
     join.run(RING_INTERVAL * 2);
     let first = join.metrics().sync_rounds;
@@ -178,7 +173,7 @@ fn peers_that_have_not_answered_are_asked_only_in_turn() {
 
 #[test]
 fn a_step_ends_although_another_zone_answers_more_slowly_than_rounds_begin() {
-    let mut join = Join::begin(2, 0, ShardConfig::default());
+    let mut join = Join::begin(2, 0, None);
     join.change(RingChange::Zone(member(join.newcomer).number, "far".to_owned()));
     join.cluster.held_kind = Some("SlotHashes".to_owned());
     for _ in 0..10 {
@@ -189,4 +184,47 @@ fn a_step_ends_although_another_zone_answers_more_slowly_than_rounds_begin() {
         join.cluster.settle();
     }
     assert!(join.is_done());
+}
+
+impl Join {
+    /// What all nodes report about the newcomer's copy.
+    fn reported(&self) -> CopyProgress {
+        let count = Count { class: 0, classes: 1, bucket: None, limit: 0 };
+        let mut sum = CopyProgress::default();
+        for shard in self.cluster.nodes().map(|node| self.cluster.shard(node, Slot::FIRST)) {
+            let parts = shard.anti_entropy.progress(
+                &shard.core,
+                shard.view().expect("it is a member"),
+                &count,
+            );
+            parts
+                .iter()
+                .filter(|(of, _)| of.0 == self.newcomer)
+                .for_each(|(_, part)| sum.add(part));
+        }
+        sum
+    }
+}
+
+#[test]
+fn the_reported_bytes_and_rate_tell_the_time_that_is_left() {
+    let mut join = Join::begin(3, 300, Some(20_000));
+    join.run(Duration::from_secs(3));
+    let progress = join.reported();
+    assert_eq!((progress.limit, progress.stuck), (CopyLimit::Setting, None));
+    let ratio = (progress.left() / progress.rate) as f64 / join.run(MINUTE).as_secs_f64();
+    assert!((0.7..1.3).contains(&ratio), "{ratio}: {progress:?}");
+}
+
+#[test]
+fn a_copy_whose_sources_are_silent_is_stuck_and_goes_on_later() {
+    let mut join = Join::begin(3, 30, None);
+    join.cluster.held_kind = Some("Page".to_owned());
+    join.run(Duration::from_secs(40));
+    let stuck = join.reported().stuck.expect("nothing has arrived");
+    assert!(matches!(stuck.cause, StuckCause::Silent(_)), "{stuck:?}");
+    join.cluster.held_kind = None;
+    join.run(MINUTE);
+    assert_eq!(join.reported().stuck, None);
+    join.assert_placed(30);
 }

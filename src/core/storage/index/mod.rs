@@ -30,7 +30,7 @@ pub(super) mod names;
 pub(super) mod options;
 pub(super) mod ordered;
 pub(super) mod packed;
-pub(super) mod range_contexts;
+mod range_contexts;
 mod rows;
 mod saving;
 pub(super) mod slots;

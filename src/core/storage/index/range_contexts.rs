@@ -14,31 +14,7 @@ use super::slots::Index;
 use crate::causality::{DotSet, Entry};
 use crate::key::Key;
 use crate::ring::{Slot, Token};
-use crate::storage::Position;
-
-/// A residual context of all keys in a range, including those without an entry.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RangeContext {
-    /// The range begins after this position, or at the start of the slot.
-    pub after: Option<Position>,
-    /// Its last position.
-    pub last: Position,
-    /// The dots that each key of the range has, or has seen replaced.
-    pub context: DotSet,
-}
-
-impl RangeContext {
-    pub(in crate::storage) fn slot(&self) -> Slot {
-        self.last.0.slot()
-    }
-
-    pub(in crate::storage) fn contains(&self, at: &Position) -> bool {
-        self.after.as_ref().is_none_or(|after| at > after) && *at <= self.last
-    }
-}
-
-/// The range contexts of the slots that have any, by their last positions.
-pub(super) type RangeContexts = BTreeMap<Slot, BTreeMap<Position, RangeContext>>;
+use crate::storage::RangeContext;
 
 impl Index {
     #[inline]

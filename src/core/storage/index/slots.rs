@@ -18,7 +18,6 @@ use super::name_changes::NameChanges;
 use super::options::IndexOptions;
 use super::ordered::OrderedTable;
 use super::packed::PackedKey;
-use super::range_contexts::RangeContexts;
 use super::space::{self, SpaceUsage};
 use super::stored::Stored;
 use crate::causality::{Actor, Dot, DotSet, RetiredActors};
@@ -26,7 +25,7 @@ use crate::key::Key;
 use crate::ring::{SLOTS, Slot, Token};
 use crate::storage::log::batch::HEADER_BYTES;
 use crate::storage::log::removed::RemovedSegments;
-use crate::storage::{HintHead, HintId, KeyUse, Position, ValuePointer};
+use crate::storage::{HintHead, HintId, KeyUse, Position, RangeContext, ValuePointer};
 
 /// The unused end of a sealed segment counts as garbage up to the segment's length divided by this.
 const END_SHARE: u32 = 8;
@@ -169,7 +168,8 @@ pub(in crate::storage) struct Index {
     /// The undelivered hints, each with the segment of its record.
     pub(super) hints: BTreeMap<HintId, (u32, HintHead)>,
     pub(super) next_hint: HintId,
-    pub(super) range_contexts: RangeContexts,
+    /// The range contexts of the slots that have any, by their last positions.
+    pub(super) range_contexts: BTreeMap<Slot, BTreeMap<Position, RangeContext>>,
     /// The counts of all slots.
     pub(in crate::storage) counts: Counts,
     /// The memory of the cached entries.
@@ -215,7 +215,7 @@ impl Index {
             fingerprints: Fingerprints::new(),
             hints: BTreeMap::new(),
             next_hint: HintId(1),
-            range_contexts: RangeContexts::new(),
+            range_contexts: BTreeMap::new(),
             counts: Counts::default(),
             memory: 0,
             recording: 1,

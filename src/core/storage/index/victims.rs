@@ -47,12 +47,13 @@ impl Index {
     /// The same among the keys with one token.
     pub(in crate::storage) fn victim_keys_of(
         &self,
+        slot: Slot,
         token: Token,
         after: Option<&Position>,
         victims: &VictimSegments,
         most: usize,
     ) -> VictimKeys {
-        self.victims_among(token.slot(), self.held_with(token, after), victims, most)
+        self.victims_among(slot, self.held_with(slot, token, after), victims, most)
     }
 
     fn victims_among<'a>(

@@ -478,10 +478,11 @@ impl Index {
     /// The entries with one token, after a position that has it, in order.
     pub(super) fn held_with<'a>(
         &'a self,
+        slot: Slot,
         token: Token,
         after: Option<&Position>,
     ) -> impl Iterator<Item = Held<'a>> + use<'a> {
-        let of_token = self.slot(token.slot()).map(|slot| {
+        let of_token = self.slot(slot).map(|slot| {
             let from = after.map_or_else(Vec::new, |(_, key)| [key.as_bytes(), &[0]].concat());
             let stored = (!slot.is_whole)
                 .then(|| self.stored_entries(slot, Span::of_token(token, &from), true));

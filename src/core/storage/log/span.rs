@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind, Read};
 
 use super::batch::{self, HEADER_BYTES};
 use super::record::{Record, Records};
+use crate::ring::Slot;
 use crate::storage::LogEnd;
 
 /// The range of batches in one segment.
@@ -26,7 +27,7 @@ impl SegmentSpan {
     pub(in crate::storage) fn read(
         &self,
         segment: &mut dyn Read,
-        mut visit_key: impl FnMut(&[u8]),
+        mut visit_key: impl FnMut(Slot, &[u8]),
         mut visit: impl FnMut(Record),
     ) -> io::Result<()> {
         let mut end = 0;
@@ -37,13 +38,13 @@ impl SegmentSpan {
             let mut records = Records::new(body, self.segment, (end + HEADER_BYTES) as u32);
             loop {
                 if let Some((short, _)) = records.next_short() {
-                    visit_key(short.key.whole(&mut key));
+                    visit_key(short.slot, short.key.whole(&mut key));
                     continue;
                 }
                 match records.next() {
                     Some(Ok(record)) => {
-                        if let Record::Entry { key, .. } = &record {
-                            visit_key(key.as_bytes());
+                        if let Record::Entry { slot, key, .. } = &record {
+                            visit_key(*slot, key.as_bytes());
                         }
                         visit(record);
                     }

@@ -8,6 +8,8 @@
 //!
 //! Not here: pages themselves (`peer`), and who sends these messages when (`shard`).
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -57,8 +59,15 @@ pub struct PageLimits {
 }
 
 impl PageLimits {
-    /// The token of a page for which its sender had to wait for the disk.
-    pub const WAITED_FOR_DISK: Token = Token(1);
+    /// The token of a page for which its sender has waited so long for the disk.
+    pub fn token_of_wait(wait: Duration) -> Token {
+        Token(wait.as_micros().min(u32::MAX.into()) as u64)
+    }
+
+    /// That wait. Earlier releases repeat the token of the `Ask`, which is larger than any.
+    pub fn wait_in(token: Token) -> Duration {
+        Duration::from_micros(u32::try_from(token.0).map_or(0, u64::from))
+    }
 
     /// The limits in the token of an `Ask`, if it has any.
     pub fn of(token: Token) -> Option<Self> {

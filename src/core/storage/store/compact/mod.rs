@@ -65,7 +65,7 @@ pub(in crate::storage) enum Cursor {
     Tombstones(Found),
     /// The keys with these tokens, after a position. The rows of the first `warmed` were read ahead.
     Tokens {
-        tokens: VecDeque<Token>,
+        tokens: VecDeque<(Slot, Token)>,
         after: Option<Position>,
         warmed: usize,
     },

@@ -55,7 +55,7 @@ pub(super) struct SearchResult {
     /// The tombstones, each with the last segment that has a record of it.
     tombstones: BTreeMap<Tombstone, u32>,
     /// The tokens of all keys with a record in the `listed` segments, ascending.
-    tokens: Vec<Token>,
+    tokens: Vec<(Slot, Token)>,
     listed: BTreeSet<u32>,
 }
 
@@ -65,7 +65,7 @@ pub(in crate::storage) struct Found {
     /// The tombstones, each with the segment of its record.
     pub(super) tombstones: BTreeMap<Tombstone, u32>,
     /// The tokens of all keys that may have data in the victims, unless they are many or not all known.
-    pub(super) tokens: Option<VecDeque<Token>>,
+    pub(super) tokens: Option<VecDeque<(Slot, Token)>>,
 }
 
 impl VictimSearch {
@@ -104,7 +104,8 @@ impl Examine for VictimSearch {
             return;
         }
         let mut tokens = Vec::new();
-        let note_key = |key: &[u8]| tokens.extend(is_listing.then(|| Token::of_stored(key)));
+        let note_key =
+            |slot, key: &[u8]| tokens.extend(is_listing.then(|| (slot, Token::of_stored(key))));
         let (segment, mut tombstones, mut has_slot_reset) = (span.segment, Vec::new(), false);
         let room = TOMBSTONES_MAX.saturating_sub(self.found().tombstones.len());
         let read = span.read(contents, note_key, |met| match met {

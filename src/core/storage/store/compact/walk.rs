@@ -103,21 +103,26 @@ impl Store {
                 }
             }
             Cursor::Tokens { tokens, after, warmed } => {
-                let Some(&token) = tokens.front() else {
+                let Some(&(slot, token)) = tokens.front() else {
                     *cursor = Cursor::Deletes(Slot::FIRST, None);
                     return Ok(true);
                 };
                 if *warmed == 0 {
                     *warmed = TOKENS_READ_AHEAD;
-                    if tokens.iter().take(*warmed).filter(|it| self.warm_token(**it)).count() > 0 {
+                    if tokens.iter().take(*warmed).filter(|it| self.warm_token(it.1)).count() > 0 {
                         // Requests are served while other threads read the rows.
                         budget.spend(u64::MAX);
                         return Ok(true);
                     }
                 }
-                let found =
-                    self.index.victim_keys_of(token, after.as_ref(), victims, MAX_KEYS_PER_SCAN);
-                if self.move_keys(found, after, victims, budget)? {
+                let found = self.index.victim_keys_of(
+                    slot,
+                    token,
+                    after.as_ref(),
+                    victims,
+                    MAX_KEYS_PER_SCAN,
+                );
+                if self.move_keys(slot, found, after, victims, budget)? {
                     tokens.pop_front();
                     *warmed -= 1;
                 }
@@ -135,7 +140,7 @@ impl Store {
                 // new data in a victim.
                 let found =
                     self.index.victim_keys(touched, after.as_ref(), victims, MAX_KEYS_PER_SCAN);
-                if self.move_keys(found, after, victims, budget)? {
+                if self.move_keys(touched, found, after, victims, budget)? {
                     *cursor = Slot::new(touched.number() + 1)
                         .map_or(Cursor::Deletes(Slot::FIRST, None), |next| {
                             Cursor::Keys(next, None)
@@ -175,6 +180,7 @@ impl Store {
     /// Moves the keys of one search, and advances `after`. Returns whether no further search is needed.
     fn move_keys(
         &mut self,
+        slot: Slot,
         found: VictimKeys,
         after: &mut Option<Position>,
         victims: &VictimSegments,
@@ -182,7 +188,7 @@ impl Store {
     ) -> Result<bool, Stop> {
         budget.spend(LOOKUP_COST * (1 + found.looked as u64));
         for (at, entry) in found.keys {
-            let bytes = self.move_entry(at.0.slot(), &at.1, entry, &[], victims)?;
+            let bytes = self.move_entry(slot, &at.1, entry, &[], victims)?;
             budget.spend_on(&at.1, bytes);
             *after = Some(at);
             if budget.is_used_up() {
