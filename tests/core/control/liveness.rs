@@ -108,6 +108,24 @@ fn loss_of_a_tenth_makes_no_member_flap() {
     assert!(accusations.len() <= 2, "{accusations:?}");
 }
 
+/// A copy makes the round trip of a slow link long, and now and then overflows its queue.
+#[test]
+fn a_burst_of_loss_on_a_slow_link_takes_no_member_down() {
+    let mut net = Net::cluster(10, 3);
+    assert!(net.run_until(seconds(10.0), Net::settled));
+    net.conditions.delay = seconds(0.25);
+    net.run(30.0);
+    net.nodes.iter_mut().for_each(|node| node.said.clear());
+    for _ in 0..20 {
+        net.conditions.loss = 1.0;
+        net.run(0.45);
+        net.conditions.loss = 0.0;
+        net.run(5.0);
+    }
+    let mut said = net.nodes.iter().flat_map(|node| &node.said);
+    assert_eq!(said.find(|line| line.contains("is down")), None);
+}
+
 /// Trap 10. Each side has a leader of its own, and none of them can do anything without a majority.
 #[test]
 fn splits_heal() {

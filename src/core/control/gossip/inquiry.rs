@@ -119,7 +119,8 @@ impl Membership {
             .unwrap_or(MAX_PROBE_TIMEOUT)
             .clamp(MIN_PROBE_TIMEOUT, MAX_PROBE_TIMEOUT);
         let seq = self.probe(now, of, effects);
-        let slowness = self.detector.timeout_multiplier();
+        let distance = self.distance_factor(of);
+        let slowness = self.detector.timeout_multiplier().max(distance);
         let inquiry = Inquiry {
             began: now,
             until: now + late * slowness,
@@ -129,13 +130,20 @@ impl Membership {
             nacks: 0,
             reached: false,
             reached_by_relay: false,
-            doubt_at: now + DOUBT_DELAY * self.timeout_factor,
+            doubt_at: now + DOUBT_DELAY * distance * self.timeout_factor,
             first: true,
             silent: 0,
             seq,
             timeout_multiplier: slowness,
         };
         self.detector.inquiries.insert(of, inquiry);
+    }
+
+    /// The factor by which an inquiry is longer for a member behind a distant or full link. Without it, the
+    /// acks of the later rounds would come too late, and one burst of loss would be taken for a failure.
+    fn distance_factor(&self, of: MemberNumber) -> u32 {
+        let timeout = self.others.get(&of).and_then(|known| known.round_trip.timeout());
+        if timeout.is_some_and(|it| it > MAX_PROBE_TIMEOUT) { 2 } else { 1 }
     }
 
     /// Continues an inquiry after its direct probe, or a whole round, has timed out.
@@ -216,9 +224,11 @@ impl Membership {
 
     fn start_retry_round(&mut self, now: Now, of: MemberNumber, effects: &mut Vec<Effect>) {
         let seq = self.probe(now, of, effects);
+        let distance = self.distance_factor(of);
+
         let Some(inquiry) = self.detector.inquiries.get_mut(&of) else { return };
         if inquiry.doubt_at == Duration::MAX {
-            inquiry.doubt_at = now + DOUBT_DELAY * self.timeout_factor;
+            inquiry.doubt_at = now + DOUBT_DELAY * distance * self.timeout_factor;
         }
         (inquiry.began, inquiry.until) = (now, now + RETRY_ROUND * inquiry.timeout_multiplier);
         (inquiry.seq, inquiry.nacks, inquiry.reached, inquiry.first) = (seq, 0, false, false);
