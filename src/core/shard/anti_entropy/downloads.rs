@@ -105,6 +105,15 @@ impl AntiEntropy {
         self.pull_more(core);
     }
 
+    /// Whether a request waits for the frame whose turn it is, and no piece of that is in flight.
+    pub(super) fn is_urgent_piece_due(&self) -> bool {
+        let Some(id) = self.downloads.turns.front() else { return false };
+        self.downloads.open.get(id).is_some_and(|download| {
+            download.requested == download.received
+                && self.exchanges.get(download.head.request).is_some_and(|it| it.is_urgent)
+        })
+    }
+
     /// Requests the next piece, of at most this size, unless its frame is no longer needed.
     pub(super) fn request_piece(&mut self, core: &mut Core, most: u32) {
         let Some(id @ (from, offer)) = self.downloads.turns.pop_front() else { return };

@@ -105,6 +105,10 @@ impl AntiEntropy {
     pub(in crate::shard) fn pull_more(&mut self, core: &mut Core) {
         self.held_until = None;
         loop {
+            // The limits are for background work, and must not delay a client.
+            while self.is_urgent_piece_due() {
+                self.request_piece(core, URGENT_LIMITS.page_bytes);
+            }
             let may_begin = !self.queue.is_empty()
                 && self.in_flight.len() < core.config.asks_max
                 && self.in_flight.len() as u64 * self.average_page_bytes.unwrap_or(0)
