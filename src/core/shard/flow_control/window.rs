@@ -17,7 +17,7 @@ use crate::rules::{Rule, holds};
 
 /// The minimum of all shards' windows together, and that of a single one.
 const NODE_BYTES_MIN: u64 = 32 << 10;
-const BYTES_MIN: u64 = 8 << 10;
+const BYTES_MIN: u64 = 2 << 10;
 
 /// A lane drops pages when twice as much waits in it.
 const BYTES_MAX: u64 = 16 << 20;
