@@ -286,7 +286,7 @@ fn apply_counts(status: &mut Status, sum: Gathered, node: NodeSums<'_>) {
     }
     if sum.hints > 0 {
         let hints = counted(sum.hints, "hint waits", "hints wait");
-        status.sentences.push(format!("{hints} for down nodes."));
+        status.sentences.push(format!("{hints} for delivery."));
     }
 }
 

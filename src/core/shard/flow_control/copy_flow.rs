@@ -163,6 +163,13 @@ impl Meter {
         }
     }
 
+    /// The bytes per second since this time, or in the last seconds if it is longer ago.
+    fn rate_since(&self, since: Duration, now: Duration) -> u64 {
+        let since = since.max(now.saturating_sub(SECOND * SAMPLES_MAX as u32));
+        let Some(first) = self.samples.iter().find(|it| it.at + SECOND > since) else { return 0 };
+        ((self.copied.all - first.copied) as f64 / (now - since.min(first.at)).as_secs_f64()) as u64
+    }
+
     /// The figures of the copy, apart from the bytes that it has yet to bring.
     pub(in crate::shard) fn progress(&self, now: Duration, worked: Duration) -> CopyProgress {
         let first = self.samples.front().filter(|first| now >= first.at + SECOND / 2);
@@ -176,9 +183,7 @@ impl Meter {
         CopyProgress {
             copied: self.copied.all,
             copied_values: self.copied.values,
-            rate: first.map_or(0, |first| {
-                ((self.copied.all - first.copied) as f64 / (now - first.at).as_secs_f64()) as u64
-            }),
+            rate: first.map_or(0, |first| self.rate_since(first.at, now)),
             limit: held_by.max(is_busy.then_some(CopyLimit::Processor)).unwrap_or(
                 if 2 * self.source_disk_time > self.request_time {
                     CopyLimit::SourceDisk
@@ -236,6 +241,16 @@ impl CopyFlow {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_rate_is_that_of_the_last_ten_seconds() {
+        let mut meter = Meter::default();
+        for second in 0..20 {
+            meter.on_copied(SECOND * second, Duration::ZERO, CopiedBytes { all: 1_000, values: 0 });
+        }
+        let rates = [20, 25, 30].map(|second| meter.progress(SECOND * second, Duration::ZERO).rate);
+        assert_eq!(rates, [1_000, 500, 0]);
+    }
 
     #[test]
     fn a_slow_disk_is_given_as_much_as_it_fsyncs_in_a_moment() {

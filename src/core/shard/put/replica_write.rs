@@ -11,6 +11,7 @@ use crate::ring::{MemberNumber, Scope};
 use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
+use crate::shard::flow_control::copy_flow::CopiedBytes;
 use crate::shard::in_flight::continuations::{AfterFsync, Coordinator};
 use crate::shard::replies::Head;
 use crate::storage::FoundKey;
@@ -36,7 +37,7 @@ pub(in crate::shard) fn on_store(core: &mut Core, from: MemberNumber, head: Head
             return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
         }
         StoreReason::Sync => core.metrics.bytes_copied += payload_bytes(&key, &delta),
-        StoreReason::Hint => core.copying.on_hint(core.now.elapsed, payload_bytes(&key, &delta)),
+        StoreReason::Hint => count_hint(core, payload_bytes(&key, &delta)),
         StoreReason::Write | StoreReason::Repair => {}
     }
     if reason != StoreReason::Write {
@@ -147,4 +148,18 @@ fn reason_to_decline(
 
 fn is_at_sibling_limit(core: &Core, head: Head, key: &Key) -> bool {
     core.local_entry(head.slot, key).values().len() >= core.config.siblings_max
+}
+
+/// Counts a backlog of hints as a copy, so that the status shows its progress.
+fn count_hint(core: &mut Core, bytes: u64) {
+    let now = core.now.elapsed;
+    core.copying.on_hint(now, bytes);
+    // A large hint was counted as its pieces arrived.
+    if core.copying.receives_hints(now) && !core.offers_delta(bytes) {
+        core.copying.meter.on_copied(
+            now,
+            core.load_shedder.worked,
+            CopiedBytes { all: bytes, values: 0 },
+        );
+    }
 }
