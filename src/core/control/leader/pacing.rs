@@ -31,7 +31,9 @@ const BUSY_COPIES_MIN: usize = 4;
 /// The time that a cluster is given to decide and adopt a ring. Each member handles the whole ring several
 /// times, and its size grows with the members too.
 pub(super) fn spreading_time(members: usize) -> Duration {
-    Duration::from_micros(700 * members.pow(2) as u64).min(Duration::from_millis(2_500))
+    // The usual pause is enough for up to 25 members.
+    let excess = members.pow(2).saturating_sub(25 * 25);
+    Duration::from_micros(850 * excess as u64).min(Duration::from_millis(2_500))
 }
 
 /// Measures the node's load.
