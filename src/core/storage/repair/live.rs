@@ -78,7 +78,7 @@ impl Store {
 
     /// What refers to a record, if anything does.
     fn kept_for(&self, record: &KeyRecord, is_last: bool) -> Option<&'static str> {
-        let entry = self.entry(record.slot, &record.key);
+        let entry = self.stored_entry(record.slot, &record.key);
         let held = |(dot, stored): &(Dot, Stored)| match stored {
             Stored::Here(pointer) => {
                 entry.as_ref().is_some_and(|entry| entry.value(*dot) == Some(pointer))

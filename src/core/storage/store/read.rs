@@ -45,6 +45,16 @@ impl Store {
             .map(|it| self.index.with_range_context(token, key, it.entry()))
     }
 
+    /// A key's entry without its range context, for writing it again. The shard would not know of a
+    /// residual context that got into the record that way, and would never strip it.
+    pub(in crate::storage) fn stored_entry(
+        &self,
+        slot: Slot,
+        key: &Key,
+    ) -> Option<Entry<ValuePointer>> {
+        self.index.get(slot, Token::of(key), key).map(|it| it.entry())
+    }
+
     /// Like [`Store::entry`], for a caller that knows the key's token.
     pub fn entry_at(&self, token: Token, key: &Key) -> Option<Entry<ValuePointer>> {
         self.index

@@ -211,7 +211,7 @@ impl Store {
             Tombstone::Key(slot, key) => {
                 // Write the key's current entry and not the old record, which would undo later
                 // writes.
-                let entry = self.entry(*slot, key).unwrap_or_default();
+                let entry = self.stored_entry(*slot, key).unwrap_or_default();
                 // The key has a value in this segment or a later one, so a record that is at least
                 // as new survives or is about to be rewritten.
                 if entry.values().iter().any(|(_, pointer)| pointer.segment >= segment) {
@@ -304,7 +304,7 @@ impl Store {
         // Anti-entropy needs these deletes for replicas that have not seen them, so they must
         // survive a restart.
         for (key, dots) in found {
-            let entry = self.entry(slot, &key).unwrap_or_default();
+            let entry = self.stored_entry(slot, &key).unwrap_or_default();
             budget.spend_on(&key, self.move_entry(slot, &key, entry, &dots, victims)?);
         }
         if last.is_some() {
