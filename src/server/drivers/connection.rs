@@ -85,6 +85,12 @@ pub(in crate::server) struct Lane {
     pub(in crate::server) successor: Option<u64>,
     /// Whether the member has sent its last frame on this connection.
     pub(in crate::server) is_drained: bool,
+    /// The request ID of the last lane check on this connection.
+    pub(in crate::server) last_check: u64,
+    /// The bytes of copied data that have been queued since then.
+    pub(in crate::server) copied_since_check: u64,
+    /// Until when further checks are short.
+    pub(in crate::server) next_full_check: Duration,
     /// When the socket was last checked for a reset.
     checked_at: Instant,
     /// Dropped with the connection, which tells the dialling task to dial again.
@@ -184,6 +190,9 @@ impl Connection {
             predecessor: None,
             successor: None,
             is_drained: false,
+            last_check: 0,
+            copied_since_check: 0,
+            next_full_check: Duration::ZERO,
             checked_at: Instant::now(),
             _guard: lane_guard,
         };

@@ -14,7 +14,7 @@ use crate::shard::event::Event;
 use crate::wire::LaneEnd;
 
 impl Driver {
-    fn lane_at(&mut self, at: usize) -> Option<&mut Lane> {
+    pub(super) fn lane_at(&mut self, at: usize) -> Option<&mut Lane> {
         self.sockets.connections.get_mut(at)?.as_lane()
     }
 

@@ -7,6 +7,8 @@
 //! excess is dropped and the lane stays open, because one step of a shard may send more bulk than
 //! any lane holds. Not here: which lanes are open (`network/lanes.rs`).
 
+use std::time::Duration;
+
 use bytes::BytesMut;
 
 use super::connection::{Connection, LaneState, Role};
@@ -16,6 +18,9 @@ use crate::server::network::lanes::{Direction, lane_count};
 use crate::server::queues::inbox::NewLane;
 use crate::shard::event::Event;
 use crate::wire::{Frame, LaneCheck, LaneEnd, Payload, Traffic};
+
+/// The least time between two checks of one connection with large packets.
+const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(4);
 
 impl Driver {
     /// Handles a new view from the control machine.
@@ -137,6 +142,11 @@ impl Driver {
         match connection.queue(&frame) {
             Ok(bytes) => {
                 self.context.counters.frames_out.add_single_writer(1);
+                if (spec.is_bulk || matches!(frame.message, Payload::Copy(_)))
+                    && let Some(lane) = connection.as_lane()
+                {
+                    lane.copied_since_check += bytes;
+                }
                 if spec.traffic == Traffic::AntiEntropy {
                     self.context.counters.sync_bytes_out.add(bytes);
                 }
@@ -152,6 +162,19 @@ impl Driver {
     /// Sends a check on a lane of this shard.
     pub(super) fn check_lane(&mut self, member: MemberNumber, check: LaneCheck) {
         let Some(epoch) = self.lanes.view().map(|view| view.ring.epoch) else { return };
+        let now = self.now.elapsed;
+        let at = self.lanes.connection_for(member, check.slot());
+        let Some(lane) = at.and_then(|at| self.lane_at(at)) else { return };
+        // Full checks would add most to the lanes that are late already, or busy with a copy.
+        let is_repeated =
+            std::mem::replace(&mut lane.last_check, check.request()) == check.request();
+        if std::mem::take(&mut lane.copied_since_check) >= LaneCheck::BYTES
+            || is_repeated
+            || now < lane.next_full_check
+        {
+            return self.send(member, check.short_frame(epoch));
+        }
+        lane.next_full_check = now + FULL_CHECK_INTERVAL;
         check.frames(epoch).for_each(|frame| self.send(member, frame));
     }
 

@@ -6,7 +6,7 @@
 
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::ring::{Epoch, Slot, Token};
-use crate::wire::{ExchangeRole, Fetch, Frame, Payload, PeerMessage};
+use crate::wire::{ClocksWanted, ExchangeRole, Fetch, Frame, Payload, PeerMessage};
 
 /// A check has so many requests with keys of this length, which is more than a jumbo frame holds.
 const REQUESTS: usize = 3;
@@ -33,6 +33,9 @@ impl LaneCheck {
     /// The highest request ID of checks. A shard counts its own IDs up from a random number.
     pub const REQUEST: u64 = u64::MAX;
 
+    /// About the size of its frames.
+    pub const BYTES: u64 = (REQUESTS * KEY_BYTES) as u64;
+
     /// The check with this ID.
     pub fn new(CheckId { lane, serial }: CheckId) -> Self {
         let mut name = lane.to_string().into_bytes();
@@ -44,6 +47,17 @@ impl LaneCheck {
     /// The slot, which chooses the lane.
     pub fn slot(&self) -> Slot {
         self.token.slot()
+    }
+
+    /// The request ID, which the repetitions of a check share.
+    pub fn request(&self) -> u64 {
+        self.request
+    }
+
+    /// A small frame that does as well if the lane has large ones ahead of it.
+    pub fn short_frame(&self, epoch: Epoch) -> Frame<Payload> {
+        let message = PeerMessage::ClocksWanted(ClocksWanted { slots: Vec::new() }).into();
+        Frame { slot: self.slot(), epoch, request: self.request, token: Token(0), message }
     }
 
     /// The frames to send.
