@@ -92,7 +92,7 @@ fn partition_effects(pauses: bool, aborts: bool, changed: &ChangeOutcome) -> Str
             }
         ),
         _ if pauses => format!(
-            "{} until `ringdove resume`. Steps in progress finish first.",
+            "{} until `ringdove resume`. Replicas that serve already still catch up.",
             some("partition waits", "partitions wait")
         ),
         _ if changed.paused => {

@@ -244,7 +244,8 @@ Examples:
   ringdove pause
   ringdove resume
 
-Steps in progress finish first, so no partition is left without a quorum.";
+Copying stops. Only a replica that serves already still catches up, so that
+no partition is left without a quorum.";
 
 /// The arguments of `pause`.
 #[derive(Debug, Clone, Args)]

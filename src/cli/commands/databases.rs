@@ -103,9 +103,8 @@ pub(super) async fn await_members(client: &Client, epoch: u32, output: &mut Outp
         Ok(Response::ClusterAnswer(ClusterAnswer::Activity(it))) => it.missing.join(", "),
         _ => "the other members".to_owned(),
     };
-    output.note(&format!(
-        "{late} did not confirm the change; Redis clients there get it when their node hears of it"
-    ));
+    output
+        .note(&format!("{late} did not confirm the change; it holds there as soon as it arrives"));
 }
 
 /// The error for a change without a result. Unlike other ring changes, it is safe to repeat.
