@@ -37,9 +37,29 @@ fn pace(core: &Core, members: &Membership) -> Option<String> {
     Some(format!("at {}/s, limited by {limit}", size(running().map(|(_, it)| it.rate).sum())))
 }
 
+/// A receiver or last source that does not answer. The totals would be wrong without its figures.
+fn missing_party(members: &Membership) -> Option<MemberNumber> {
+    // A member that has only just joined has not been heard yet.
+    let is_missing = |it: &MemberNumber| {
+        members.others.get(it).is_some_and(|known| !known.up && known.claim.is_some())
+            || members.is_avoided(*it)
+            || members.has_stalled_lane(*it)
+    };
+    members.ring.partitions.iter().find_map(|at| {
+        let source = at.row.first().filter(|_| at.row.iter().all(is_missing));
+        Some(at.incoming()?).filter(is_missing).or(source.copied())
+    })
+}
+
 /// The bytes of a rebalancing and the time that is left, as the end of a sentence. `None` if the members
 /// report no bytes.
 pub(super) fn outlook(core: &Core, members: &Membership) -> Option<String> {
+    if let Some(member) = missing_party(members) {
+        return Some(format!(
+            "stuck where it needs {}, which is down or stalled; `ringdove doctor` says why",
+            members.name_of(member)
+        ));
+    }
     let copied: u64 = copies(core).map(|(_, it)| it.copied.max(it.held)).sum();
     let left: u64 = copies(core).map(|(_, it)| it.left()).sum();
     let percent = (100 * u128::from(copied)).checked_div((copied + left).into())?;
