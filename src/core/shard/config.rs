@@ -106,6 +106,8 @@ pub struct ShardConfig {
     pub slow_peer_factor: u32,
     /// A hint whose values have more bytes is copied in pieces.
     pub offer_bytes_min: u64,
+    /// The fingerprints or clocks of more slots than this are offered too, counting all shards of a node.
+    pub offer_slots_min: u64,
     /// So is a page with more bytes than this, whatever its requester would take.
     pub whole_page_bytes_max: u64,
     /// A large slot is copied from another source after this many bytes.
@@ -186,6 +188,7 @@ impl Default for ShardConfig {
             asks_max: 1_024,
             slow_peer_factor: 16,
             offer_bytes_min: 4 << 10,
+            offer_slots_min: 1_024,
             whole_page_bytes_max: 1 << 20,
             source_turn_bytes: 256 << 10,
             ask_timeout: Duration::from_secs(5),

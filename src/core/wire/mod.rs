@@ -78,7 +78,7 @@ pub use many_keys::typed_keys::{KeyQuery, KeyTypes, TypedKey, TypedKeyPage};
 pub(crate) use messages::batch::RECORD_BYTES;
 pub use messages::batch::WriteBatch;
 pub use messages::copy::{
-    CopyLimit, CopyMessage, CopyProgress, Offer, PageLimits, StuckCause, StuckCopy,
+    CopyLimit, CopyMessage, CopyProgress, Offer, OfferContent, PageLimits, StuckCause, StuckCopy,
 };
 pub use messages::journal::{
     Gap, JournalPage, JournalPosition, JournalStart, ReadJournal, WaitMessage,

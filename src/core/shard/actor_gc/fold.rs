@@ -270,7 +270,7 @@ impl Folding {
         if let Some((to, head, reports)) = self.waiting.remove(&id)
             && durable
         {
-            core.send(to, head, PeerMessage::Closing(reports));
+            core.send_comparison(to, head, reports.reports.len(), PeerMessage::Closing(reports));
         }
     }
 

@@ -53,7 +53,10 @@ pub(super) fn shorten_page(core: &Core, slot: Slot, page: &mut AntiEntropyPage) 
         return;
     }
     let own = core.store.walk(slot, page.after.as_ref().map(position).as_ref()).map(|(at, _)| at);
-    let Some(end) = own.filter(|(_, key)| key.is_subkey()).nth(core.config.members_per_step) else {
+    // A larger page comes from a distant peer, and what is cut off would cross the link again.
+    let step = core.config.members_per_step;
+    let most = if page.entries.len() > step { page.entries.len() + step } else { step };
+    let Some(end) = own.filter(|(_, key)| key.is_subkey()).nth(most) else {
         return;
     };
     if page.upto.as_ref().is_none_or(|upto| end < position(upto)) {

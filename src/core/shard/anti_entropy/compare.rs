@@ -44,6 +44,7 @@ impl AntiEntropy {
             pulled.partition(|index| self.is_pulling_partition(core, &view.ring, *index));
         let round = self.rounds.entry((peer, class)).or_default();
         round.is_repeat = round.request != 0;
+        round.count += 1;
         (round.request, round.awaited_since) = (request, None);
         // What the peer had in the last round should have arrived by now, if it was in flight.
         round.clocks_before = std::mem::take(&mut round.clocks_now);
@@ -110,7 +111,7 @@ impl AntiEntropy {
         if !partitions.is_empty() || !equal.is_empty() || recovering && core.has_copying() {
             let recovering = lacking;
             let hashes = SlotHashes { slots, partitions, class, classes, equal, recovering };
-            core.send(from, head, PeerMessage::SlotHashes(hashes));
+            core.send_comparison(from, head, hashes.slots.len(), PeerMessage::SlotHashes(hashes));
         }
     }
 
@@ -230,7 +231,7 @@ impl AntiEntropy {
         if durable {
             outgoing.send_clocks_after_fsync(core, from, head, Clocks { clocks });
         } else {
-            core.send(from, head, PeerMessage::Clocks(Clocks { clocks }));
+            core.send_comparison(from, head, clocks.len(), PeerMessage::Clocks(Clocks { clocks }));
         }
         self.pull_more(core);
     }

@@ -4,6 +4,7 @@
 //! (`core::offers`), and when the next piece may be requested (`pull`).
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
@@ -16,8 +17,13 @@ use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::in_flight::waiting::Waiting;
 use crate::shard::replies::Head;
 use crate::wire::{
-    CopyMessage, Decline, FRAME_BYTES_MAX, Frame, Offer, Payload, PeerMessage, StuckCause,
+    CopyMessage, Decline, FRAME_BYTES_MAX, Frame, Offer, OfferContent, Payload, PeerMessage,
+    StuckCause,
 };
+
+/// Comparisons that nothing waits for rest this many times as long as they took, up to the maximum.
+const REST_FACTOR: u32 = 4;
+const REST_MAX: Duration = Duration::from_secs(15);
 
 /// The sender of an offer, and the offer's ID.
 type DownloadId = (MemberNumber, u64);
@@ -27,10 +33,22 @@ type DownloadId = (MemberNumber, u64);
 struct Download {
     head: Head,
     offer: Offer,
+    offered_at: Duration,
     requested: u32,
     received: u32,
     /// The pieces so far, by their offsets.
     pieces: BTreeMap<u32, Bytes>,
+}
+
+/// Which limits apply to the pieces of a frame.
+#[derive(PartialEq, Eq)]
+enum Priority {
+    /// None, because a client waits for it.
+    Urgent,
+    /// The window.
+    Comparison,
+    /// All limits on copying.
+    Data,
 }
 
 /// A request for a piece.
@@ -49,11 +67,26 @@ pub(in crate::shard) struct Downloads {
     pub(in crate::shard) requests: Waiting<PieceRequest>,
     /// Whether the frame that is being handled was counted as its pieces arrived.
     pub(in crate::shard) is_counted: bool,
+    /// For each peer, when the rest after its last large comparison ends.
+    rests: BTreeMap<MemberNumber, Duration>,
 }
 
 impl Downloads {
-    pub(super) fn has_unrequested(&self) -> bool {
-        !self.turns.is_empty()
+    /// The member from which the next piece is requested.
+    pub(super) fn next_source(&self) -> Option<MemberNumber> {
+        self.turns.front().map(|(from, _)| *from)
+    }
+
+    /// Whether a peer's answer to a round is being fetched.
+    pub(in crate::shard) fn has_comparison(&self, peer: MemberNumber) -> bool {
+        self.open
+            .range((peer, 0)..=(peer, u64::MAX))
+            .any(|(_, it)| it.offer.content == OfferContent::Comparison)
+    }
+
+    /// Whether another round with a peer would give comparisons too much of a slow link.
+    pub(in crate::shard) fn is_resting(&self, now: Duration, peer: MemberNumber) -> bool {
+        self.rests.get(&peer).is_some_and(|until| now < *until)
     }
 
     /// Whether the page of an exchange is being fetched.
@@ -66,12 +99,15 @@ impl Downloads {
         self.open
             .values()
             .filter(|it| it.head.slot.shard(classes) == class)
+            .filter(|it| it.offer.content != OfferContent::Comparison)
             .map(|it| u64::from(it.received))
             .sum()
     }
 
     pub(super) fn on_lane_lost(&mut self, member: MemberNumber) {
         self.open.retain(|(from, _), _| *from != member);
+        self.turns.retain(|(from, _)| *from != member);
+        self.rests.remove(&member);
     }
 }
 
@@ -90,28 +126,58 @@ impl AntiEntropy {
             return;
         }
         let exchange = self.exchanges.get(head.request).filter(|it| it.peer == from);
-        match exchange.is_some_and(|it| it.is_urgent) {
-            true => self.downloads.turns.push_front(id),
-            false => self.downloads.turns.push_back(id),
-        }
+        let turns = &self.downloads.turns;
+        let place = if exchange.is_some_and(|it| it.is_urgent) {
+            0
+        } else if offer.content == OfferContent::Comparison {
+            // A round must not wait for minutes behind large values.
+            turns.iter().take_while(|it| self.priority(it) != Priority::Data).count()
+        } else {
+            turns.len()
+        };
+        self.downloads.turns.insert(place, id);
         if exchange.is_some() {
             self.note_page_size(offer.bytes.into());
             super::pull::on_answer(core, head.request, 0);
         }
         self.downloads.open.insert(
             id,
-            Download { head, offer, requested: 0, received: 0, pieces: BTreeMap::new() },
+            Download {
+                head,
+                offer,
+                offered_at: core.now.elapsed,
+                requested: 0,
+                received: 0,
+                pieces: BTreeMap::new(),
+            },
         );
         self.pull_more(core);
     }
 
-    /// Whether a request waits for the frame whose turn it is, and no piece of that is in flight.
-    pub(super) fn is_urgent_piece_due(&self) -> bool {
-        let Some(id) = self.downloads.turns.front() else { return false };
-        self.downloads.open.get(id).is_some_and(|download| {
-            download.requested == download.received
-                && self.exchanges.get(download.head.request).is_some_and(|it| it.is_urgent)
-        })
+    fn priority(&self, id: &DownloadId) -> Priority {
+        match self.downloads.open.get(id) {
+            Some(it) if it.offer.content == OfferContent::Comparison => Priority::Comparison,
+            Some(it) if self.exchanges.get(it.head.request).is_some_and(|it| it.is_urgent) => {
+                Priority::Urgent
+            }
+            Some(_) | None => Priority::Data,
+        }
+    }
+
+    /// The size of the next piece, if that need not wait for the limits on copied data.
+    pub(super) fn exempt_piece(&self, core: &Core) -> Option<u32> {
+        let id @ (from, _) = self.downloads.turns.front()?;
+        let download = self.downloads.open.get(id)?;
+        match self.priority(id) {
+            Priority::Urgent => (download.requested == download.received)
+                .then_some(super::pull::URGENT_LIMITS.page_bytes),
+            Priority::Comparison => core
+                .copying
+                .window
+                .has_room_for(*from)
+                .then(|| super::pull::piece_bytes(core, *from)),
+            Priority::Data => None,
+        }
     }
 
     /// Requests the next piece, of at most this size, unless its frame is no longer needed.
@@ -119,9 +185,12 @@ impl AntiEntropy {
         let Some(id @ (from, offer)) = self.downloads.turns.pop_front() else { return };
         let Some(download) = self.downloads.open.get_mut(&id) else { return };
         let head = download.head;
-        let is_needed = match &download.offer.dots {
-            None => self.exchanges.has(head.request),
-            Some(dots) => !answer_without_delta(core, from, head, dots),
+        let is_needed = match &download.offer.content {
+            OfferContent::Comparison => true,
+            OfferContent::Page => {
+                self.exchanges.get(head.request).is_some_and(|it| it.peer == from)
+            }
+            OfferContent::Delta(dots) => !answer_without_delta(core, from, head, dots),
         };
         if !is_needed {
             self.downloads.open.remove(&id);
@@ -134,7 +203,10 @@ impl AntiEntropy {
             self.downloads.turns.push_front(id);
         }
         let request = core.ids.draw();
-        super::pull::on_request(core, request, from, bytes.into());
+        core.copying.window.on_sent(core.now.elapsed, request, from, bytes.into());
+        if download.offer.content != OfferContent::Comparison {
+            core.charge_copy_rate(bytes.into());
+        }
         self.downloads.requests.insert(
             request,
             core.now.elapsed + core.config.ask_timeout,
@@ -166,9 +238,14 @@ impl AntiEntropy {
         let bytes = u64::from(request.bytes);
         super::pull::on_answer(core, head.request, bytes);
         let download = self.downloads.open.get_mut(&request.download)?;
-        match download.offer.dots {
-            None => core.count_copied(CopiedBytes { all: bytes, values: bytes }),
-            Some(_) => {
+        match download.offer.content {
+            OfferContent::Comparison => {
+                let rest = ((core.now.elapsed - download.offered_at) * REST_FACTOR).min(REST_MAX);
+                let until = self.downloads.rests.entry(from).or_default();
+                *until = (core.now.elapsed + rest).max(*until);
+            }
+            OfferContent::Page => core.count_copied(CopiedBytes { all: bytes, values: bytes }),
+            OfferContent::Delta(_) => {
                 core.copying.on_hint(core.now.elapsed, bytes);
                 core.copying.meter.on_copied(
                     core.now.elapsed,
@@ -193,6 +270,15 @@ impl AntiEntropy {
             // The sender has checked with each piece that a page may still name its ring.
             Ok(Some(frame)) if frame.message.is_bulk() => {
                 Some(Frame { epoch: head.epoch, ..frame.map(Payload::Peer) })
+            }
+            // A comparison describes the moment when it was made, and keeps the epoch of that.
+            Ok(Some(frame))
+                if matches!(
+                    frame.message,
+                    PeerMessage::SlotHashes(_) | PeerMessage::Clocks(_) | PeerMessage::Closing(_)
+                ) =>
+            {
+                Some(frame.map(Payload::Peer))
             }
             _ => {
                 log::warn!("member {from} has offered an invalid frame");

@@ -28,8 +28,8 @@
 //!
 //! Invariant: there is at most one exchange for each slot, apart from those that a request waits
 //! for, and a bounded number at a time. An
-//! exchange is put off when its peer is silent. It lives in memory, and ends with the process
-//! that began it.
+//! exchange is put off when its peer is silent. It lives in memory, and after a restart it goes on
+//! where its range contexts end.
 
 mod apply;
 mod compare;
@@ -119,6 +119,8 @@ pub(super) struct AntiEntropy {
     known_peers: BTreeMap<MemberNumber, bool>,
     /// A moving average of the size of recent pages.
     average_page_bytes: Option<u64>,
+    /// The bytes per second at which the last page with values was read from its disk.
+    source_read_rate: Option<u64>,
     /// The exchange of each slot in `in_flight`.
     pub(super) exchanges: Waiting<Exchange>,
     pub(super) peer_clocks: PeerClocks,
@@ -136,6 +138,8 @@ struct Round {
     awaited_since: Option<Duration>,
     /// Whether there was a round with the peer before this one since the process began.
     is_repeat: bool,
+    /// How many rounds have begun since the lane to the peer was last lost.
+    count: usize,
     /// The peer's clocks in the previous round, with its epoch then, for the slots in which it had
     /// more.
     clocks_before: BTreeMap<Slot, (Epoch, DotSet)>,
@@ -191,9 +195,10 @@ impl AntiEntropy {
 
     /// Stops waiting for what a member has yet to send.
     pub(super) fn on_lane_lost(&mut self, member: MemberNumber) {
-        self.rounds
-            .range_mut((member, 0)..=(member, u16::MAX))
-            .for_each(|(_, round)| round.awaited_since = None);
+        self.rounds.range_mut((member, 0)..=(member, u16::MAX)).for_each(|(_, round)| {
+            round.awaited_since = None;
+            round.count = 0;
+        });
         self.downloads.on_lane_lost(member);
         // The member may come back with another disk.
         self.folding.forget_reports_of(member);
@@ -235,11 +240,23 @@ impl AntiEntropy {
     fn count_catch_up_round(&mut self, core: &Core) {
         let is_busy = core.is_returning
             || self.is_pulling()
-            || self.rounds.values().any(|round| !round.deferred.is_empty());
+            || self.rounds.iter().any(|((peer, _), round)| {
+                !round.deferred.is_empty()
+                    || round.count <= CATCH_UP_ROUNDS && self.downloads.has_comparison(*peer)
+            });
         let needed = CATCH_UP_ROUNDS * self.shared.len();
         for rounds in [&mut self.rounds_since_return, &mut self.rounds_since_cut] {
             *rounds = rounds.map(|it| it + usize::from(!is_busy)).filter(|it| *it <= needed);
         }
+    }
+
+    /// Whether rounds with a peer pause, because the last one was slow and has found nothing to pull.
+    pub(super) fn rests_with(&self, core: &Core, peer: MemberNumber) -> bool {
+        let mut rounds = self.rounds.range((peer, 0)..=(peer, u16::MAX));
+        self.downloads.is_resting(core.now.elapsed, peer)
+            && !core.is_recovering()
+            && !self.may_be_behind()
+            && rounds.all(|(_, round)| round.clocks_now.is_empty())
     }
 
     /// When a peer was last sent a message of a round that it has yet to answer.
@@ -298,6 +315,12 @@ impl AntiEntropy {
         let due = self.next_round.is_some_and(|at| at <= core.now.elapsed);
         if due {
             let slots_left = core.slots_to_copy();
+            let is_rebalancing = core.view.as_ref().is_some_and(|view| {
+                view.ring.partitions.iter().any(|at| at.goal.is_some() || at.change.is_some())
+            });
+            if is_rebalancing || self.may_be_behind() {
+                core.copying.meter.keep(core.now.elapsed);
+            }
             core.copying.meter.on_round(core.now.elapsed, slots_left);
             self.next_round = None;
             self.healing.on_round();
@@ -359,6 +382,9 @@ impl AntiEntropy {
             core.copying.rate.free_at = Duration::ZERO;
             self.held_until = Some(core.now.elapsed);
         }
+        if self.ring.is_none() {
+            self.recall_interrupted(core);
+        }
         self.update_shared(&view);
         self.note_ended_cuts(&view);
         let has_healed = self.healing.on_view(&view, self.shared.keys().copied());
@@ -380,7 +406,13 @@ impl AntiEntropy {
         self.has_slowed_rounds = waits && self.is_pulling();
         let interval = match (waits, self.has_slowed_rounds || core.load_shedder.is_busy()) {
             (true, false) => core.config.transition_interval,
-            (true, true) => core.config.transition_interval * TRANSITION_SLOWDOWN,
+            // On a slow link, the summaries of all shards would take a good part of it.
+            (true, true) => {
+                (2 * core.copying.window.delay())
+                    .min(core.config.anti_entropy_interval)
+                    .max(core.config.transition_interval)
+                    * TRANSITION_SLOWDOWN
+            }
             (false, _) => self.healing.interval(core.config.anti_entropy_interval),
         };
         self.schedule_within(core, interval);

@@ -189,7 +189,11 @@ impl AntiEntropy {
                 core.count_copied(bytes);
             }
         }
-        core.copying.meter.source_disk_time += PageLimits::wait_in(head.token);
+        let disk_time = PageLimits::wait_in(head.token);
+        core.copying.meter.source_disk_time += disk_time;
+        if bytes.values > 0 {
+            self.source_read_rate = Some((bytes.all as f64 / disk_time.as_secs_f64()) as u64);
+        }
         let is_new = !page.clock.is_within(core.store.clock(head.slot));
         let mut has_range = false;
         if is_valid {

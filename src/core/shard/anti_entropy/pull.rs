@@ -28,12 +28,15 @@ pub(super) const REQUESTS_PER_WINDOW: usize = 4;
 const REQUEST_BYTES_MIN: u64 = 2 << 10;
 pub(super) const REQUEST_BYTES_MAX: u64 = 256 << 10;
 
+/// While hints arrive, one small page is requested in this many round trips.
+const CRAWL_ROUND_TRIPS: u32 = 16;
+
 /// What a page is charged besides its contents.
 const PAGE_OVERHEAD: u64 = 256;
 
 /// The pages of a slot are requested one after the other. So the last slots get pages of this many
 /// windows from a distant peer, which keeps the link busy most of the time.
-const WINDOWS_PER_DISTANT_PAGE: u64 = 16;
+const WINDOWS_PER_DISTANT_PAGE: u64 = 32;
 
 /// The most bytes of large pages that sources should have to keep for this shard.
 const OFFERED_BYTES_MAX: u64 = 32 << 20;
@@ -43,7 +46,8 @@ const REPEATED_CLOCK_BYTES_MAX: u64 = 2 << 10;
 
 /// The most pulls at a time that requests wait for, and the size of their pages.
 const URGENT_PULLS_MAX: usize = 64;
-const URGENT_LIMITS: PageLimits = PageLimits { page_bytes: 128 << 10, frame_bytes: 256 << 10 };
+pub(super) const URGENT_LIMITS: PageLimits =
+    PageLimits { page_bytes: 128 << 10, frame_bytes: 256 << 10 };
 
 impl AntiEntropy {
     /// Empties a slot, which must then catch up as if it had never been here.
@@ -105,26 +109,35 @@ impl AntiEntropy {
     pub(in crate::shard) fn pull_more(&mut self, core: &mut Core) {
         self.held_until = None;
         loop {
-            // The limits are for background work, and must not delay a client.
-            while self.is_urgent_piece_due() {
-                self.request_piece(core, URGENT_LIMITS.page_bytes);
+            while let Some(bytes) = self.exempt_piece(core) {
+                self.request_piece(core, bytes);
             }
+            let piece_source = self.downloads.next_source();
             let may_begin = !self.queue.is_empty()
                 && self.in_flight.len() < core.config.asks_max
                 && self.in_flight.len() as u64 * self.average_page_bytes.unwrap_or(0)
                     < OFFERED_BYTES_MAX;
-            let has_work =
-                may_begin || !self.continued.is_empty() || self.downloads.has_unrequested();
+            let has_work = may_begin || !self.continued.is_empty() || piece_source.is_some();
             if !has_work || !self.may_request(core) {
                 return;
             }
-            if self.downloads.has_unrequested() {
-                self.request_piece(core, request_bytes(core, REQUESTS_PER_WINDOW) as u32);
+            if let Some(peer) = piece_source {
+                if !core.copying.window.has_room_for(peer) {
+                    return;
+                }
+                self.request_piece(core, piece_bytes(core, peer));
             } else if self.yields_to_hints(core) && core.copying.window.requests() > 0 {
+                return;
+            } else if let Some(until) = self.crawls_until(core) {
+                self.held_until = Some(until);
                 return;
             } else if let Some(id) = self.continued.pop_front() {
                 if let Some(mut exchange) = self.exchanges.take(id) {
                     self.change_source(core, &mut exchange);
+                    if !core.copying.window.has_room_for(exchange.peer) {
+                        self.continued.push_front(id);
+                        return self.exchanges.restore(id, exchange);
+                    }
                     self.request_page(core, id, exchange);
                 }
             } else {
@@ -161,6 +174,15 @@ impl AntiEntropy {
             })
     }
 
+    /// Until when pulls leave the link to hints, if they do.
+    fn crawls_until(&self, core: &Core) -> Option<Duration> {
+        let until = self
+            .yields_to_hints(core)
+            .then(|| core.copying.window.after_round_trips(CRAWL_ROUND_TRIPS))?;
+        (until > core.now.elapsed)
+            .then(|| until.min(core.now.elapsed + core.config.transition_interval))
+    }
+
     /// Takes the next slot from the queue. If it cannot be pulled now, a later round finds it again.
     fn begin_exchange(&mut self, core: &mut Core) {
         let Some((slot, peer)) = self.queue.pop() else { return };
@@ -180,13 +202,34 @@ impl AntiEntropy {
                 after: earlier.after,
                 began: earlier.began,
                 had: earlier.had,
+                small_clock: earlier.small_clock,
                 is_proof: false,
                 ..exchange
             };
         }
         let id = core.ids.draw();
-        self.exchanges.begin(id, core.now.elapsed, 0);
-        self.request_page(core, id, exchange);
+        self.exchanges.insert(id, core.now.elapsed + core.config.ask_timeout, 0, exchange);
+        self.continued.push_back(id);
+    }
+
+    /// Finds the exchanges that a restart has interrupted, by the range contexts of their pages.
+    pub(super) fn recall_interrupted(&mut self, core: &Core) {
+        for slot in core.store.slots() {
+            let mut ranges = core.store.range_contexts(slot);
+            let Some(first) = ranges.next().filter(|it| it.after.is_none()) else { continue };
+            let last = ranges.fold(&first.last, |last, next| {
+                let goes_on =
+                    next.after.as_ref() == Some(last) && first.context.is_within(&next.context);
+                if goes_on { &next.last } else { last }
+            });
+            let exchange = Exchange {
+                after: Some(last.1.clone()),
+                began: Some(first.context.clone()),
+                small_clock: Some(core.store.clock(slot).bases()),
+                ..Exchange::new(slot, core.me(), 0)
+            };
+            self.interrupted.insert(slot, exchange);
+        }
     }
 
     /// Pulls a slot for a request that waits for it: at once, beside any other exchange, and
@@ -258,26 +301,30 @@ impl AntiEntropy {
 
     /// Chooses the size of a page, and takes what it will probably need from the window.
     fn charge_page(&self, core: &mut Core, id: u64, peer: MemberNumber) -> PageLimits {
-        let slots = self.slots_to_pull().clamp(1, REQUESTS_PER_WINDOW);
+        let slots = self.slots_to_pull();
         let is_crawling = self.yields_to_hints(core);
-        let share = if is_crawling { REQUEST_BYTES_MIN } else { request_bytes(core, slots) };
+        let share = if is_crawling { REQUEST_BYTES_MIN } else { request_bytes(core, peer, slots) };
         // After a short outage most slots lack little, so many are requested at once. They must not
         // flood the link if that suddenly changes.
         let expected = self.average_page_bytes.unwrap_or(share);
         let bytes = share.min(REQUEST_BYTES_MIN + 4 * expected);
         // Earlier releases ignore the limits.
-        on_request(
-            core,
-            id,
-            peer,
-            PAGE_OVERHEAD + if core.has_copying() { expected.min(bytes) } else { expected },
-        );
+        let charge =
+            PAGE_OVERHEAD + if core.has_copying() { expected.min(bytes) } else { expected };
+        core.copying.window.on_sent(core.now.elapsed, id, peer, charge);
+        core.charge_copy_rate(charge as i64);
         let window = &core.copying.window;
         let is_distant = slots < REQUESTS_PER_WINDOW
             && window.is_distant(peer)
             && core.has_copying()
             && !is_crawling;
-        let page_bytes = if is_distant { WINDOWS_PER_DISTANT_PAGE * window.size() } else { bytes };
+        // A source sends nothing while it reads a page, and must not be taken for silent.
+        let readable = self.source_read_rate.unwrap_or(REQUEST_BYTES_MAX / 4).max(bytes);
+        let page_bytes = if is_distant {
+            readable.min(WINDOWS_PER_DISTANT_PAGE * window.size_for(peer))
+        } else {
+            bytes
+        };
         PageLimits { page_bytes: page_bytes as u32, frame_bytes: 2 * bytes as u32 }
     }
 
@@ -370,22 +417,25 @@ impl AntiEntropy {
     }
 }
 
-/// How many bytes each of this many requests may ask for.
-fn request_bytes(core: &Core, requests: usize) -> u64 {
-    let window = core.copying.window.size().min(core.copy_rate().unwrap_or(u64::MAX));
-    (window / requests as u64).clamp(REQUEST_BYTES_MIN, REQUEST_BYTES_MAX)
+/// How many bytes a request may ask for, if at most this many can be in flight.
+fn request_bytes(core: &Core, peer: MemberNumber, requests: usize) -> u64 {
+    let window = &core.copying.window;
+    let part = |bytes: u64, parts: usize| bytes / parts.clamp(1, REQUESTS_PER_WINDOW) as u64;
+    let of_window = part(window.size().min(core.copy_rate().unwrap_or(u64::MAX)), requests);
+    // A few requests are spread over several sources, and each must still fill its path.
+    let of_path = part(window.size_for(peer), requests / REQUESTS_PER_WINDOW);
+    of_window.min(of_path).clamp(REQUEST_BYTES_MIN, REQUEST_BYTES_MAX)
 }
 
-/// Charges a request with the bytes that it will probably bring.
-pub(super) fn on_request(core: &mut Core, id: u64, peer: MemberNumber, bytes: u64) {
-    core.copying.window.on_sent(core.now.elapsed, id, peer, bytes);
-    core.charge_copy_rate(bytes as i64);
+pub(super) fn piece_bytes(core: &Core, peer: MemberNumber) -> u32 {
+    request_bytes(core, peer, usize::MAX) as u32
 }
 
-/// Corrects that charge by the bytes that it has brought.
+/// Corrects the charge of a request by the bytes that it has brought.
 pub(super) fn on_answer(core: &mut Core, id: u64, bytes: u64) {
     core.copying.meter.request_time += core.copying.window.age(core.now.elapsed, id);
-    if let Some(charged) = core.copying.window.on_answer(core.now.elapsed, id) {
+    if let Some(charged) = core.copying.window.on_answer(core.now, id, Some(PAGE_OVERHEAD + bytes))
+    {
         core.charge_copy_rate(bytes as i64 - charged as i64);
     }
 }

@@ -89,10 +89,12 @@ impl AntiEntropy {
         }
     }
 
-    /// Passes an exchange on to another source if the present one has done its share.
+    /// Passes an exchange on to another source if the present one has done its share, or is busy.
     pub(super) fn change_source(&self, core: &Core, exchange: &mut Exchange) {
-        if exchange.may_change_source && exchange.bytes_from_source >= core.config.source_turn_bytes
-        {
+        let is_due = exchange.bytes_from_source
+            >= core.config.source_turn_bytes / u64::from(core.config.shards)
+            || !core.copying.window.has_room_for(exchange.peer);
+        if exchange.may_change_source && exchange.after.is_some() && is_due {
             exchange.peer = self.least_busy(core, exchange.slot, exchange.peer);
             exchange.bytes_from_source = 0;
         }

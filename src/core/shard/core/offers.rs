@@ -1,4 +1,4 @@
-//! Large pages and deltas that wait for their receivers to fetch them in pieces.
+//! Large frames that wait for their receivers to fetch them in pieces.
 //!
 //! A value of 8 MiB would hold a slow lane for half a minute, and every request behind it. So
 //! background work only *offers* a large frame, and the receiver's window decides when it moves.
@@ -14,7 +14,9 @@ use bytes::Bytes;
 use super::Core;
 use crate::ring::{Epoch, MemberNumber, Slot};
 use crate::shard::in_flight::reply_to::Head;
-use crate::wire::{self, AntiEntropyPage, CopyMessage, Frame, Offer, PeerMessage, Store};
+use crate::wire::{
+    self, AntiEntropyPage, CopyMessage, Frame, Offer, OfferContent, PeerMessage, Store,
+};
 
 /// No further page is begun while the offered pages have this many bytes.
 const PAGE_BYTES_MAX: usize = 128 << 20;
@@ -28,6 +30,12 @@ struct Offered {
     /// For a page, how many actors were retired when it was put together.
     retired: Option<u32>,
     epoch: Epoch,
+}
+
+impl Offered {
+    fn is_delta(&self) -> bool {
+        matches!(self.offer.content, OfferContent::Delta(_))
+    }
 }
 
 /// The offers of one shard, by their IDs.
@@ -49,18 +57,18 @@ impl Offers {
 
     /// Whether a member has yet to fetch a delta of this slot.
     pub(in crate::shard) fn has_delta(&self, to: MemberNumber, slot: Slot) -> bool {
-        self.open.values().any(|it| it.to == to && it.head.slot == slot && it.offer.dots.is_some())
+        self.open.values().any(|it| it.to == to && it.head.slot == slot && it.is_delta())
     }
 
     /// How many deltas a member has yet to fetch.
     pub(in crate::shard) fn deltas_for(&self, to: MemberNumber) -> usize {
-        self.open.values().filter(|it| it.to == to && it.offer.dots.is_some()).count()
+        self.open.values().filter(|it| it.to == to && it.is_delta()).count()
     }
 
     pub(in crate::shard) fn has_room_for_page(&self) -> bool {
         self.open
             .values()
-            .filter(|it| it.offer.dots.is_none())
+            .filter(|it| it.offer.content == OfferContent::Page)
             .map(|it| it.frame.len())
             .sum::<usize>()
             < PAGE_BYTES_MAX
@@ -109,7 +117,7 @@ impl Core {
             .chain(store.delta.emptied())
             .map(|dot| (dot.actor.bits(), dot.counter))
             .collect();
-        self.offer(to, head, PeerMessage::Store(store), Some(dots));
+        self.offer(to, head, PeerMessage::Store(store), OfferContent::Delta(dots));
         true
     }
 
@@ -119,16 +127,27 @@ impl Core {
         head: Head,
         page: AntiEntropyPage,
     ) {
-        self.offer(to, head, PeerMessage::Page(page), None);
+        self.offer(to, head, PeerMessage::Page(page), OfferContent::Page);
     }
 
-    fn offer(
+    /// Answers a round of anti-entropy with the fingerprints or clocks of this many slots.
+    pub(in crate::shard) fn send_comparison(
         &mut self,
         to: MemberNumber,
         head: Head,
+        slots: usize,
         message: PeerMessage,
-        dots: Option<Vec<(u64, u64)>>,
     ) {
+        // The answers for all classes of slots leave at about the same time.
+        let all_slots = slots as u64 * u64::from(self.classes_with(to));
+        if all_slots > self.config.offer_slots_min && self.has_copying() {
+            self.offer(to, head, message, OfferContent::Comparison);
+        } else {
+            self.send(to, head, message);
+        }
+    }
+
+    fn offer(&mut self, to: MemberNumber, head: Head, message: PeerMessage, content: OfferContent) {
         // The lane may have been lost during the read, and nothing would end the offer then.
         if !self.is_up(to) {
             return;
@@ -144,8 +163,8 @@ impl Core {
         if self.offers.open.is_empty() {
             self.offers.next_repetition = self.now.elapsed + self.config.ask_timeout;
         }
-        let retired = dots.is_none().then(|| self.store.retired().count());
-        let offer = Offer { id: self.ids.draw(), bytes: frame.len() as u32, dots };
+        let retired = (content == OfferContent::Page).then(|| self.store.retired().count());
+        let offer = Offer { id: self.ids.draw(), bytes: frame.len() as u32, content };
         self.send(to, head, CopyMessage::Offer(offer.clone()));
         self.offers
             .open

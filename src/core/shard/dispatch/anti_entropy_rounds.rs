@@ -26,6 +26,7 @@ impl Shard {
         let must_rest = |shard: &Self, peer: MemberNumber| {
             (shard.core.has_copying() || waited_for.contains(&peer) && !view.is_near(peer))
                 && shard.may_still_answer(peer)
+                || !waited_for.contains(&peer) && shard.anti_entropy.rests_with(&shard.core, peer)
         };
         let in_turn = self.peer_in_turn(&view, &waited_for).filter(|peer| !must_rest(self, *peer));
         let mut others = self.peers_out_of_turn(&view, waited_for);
@@ -68,6 +69,7 @@ impl Shard {
         let patience =
             if self.core.has_copying() { config.ask_timeout } else { config.anti_entropy_interval };
         is_within(self.anti_entropy.awaited_since(peer), patience)
+            || self.anti_entropy.downloads.has_comparison(peer)
             || is_within(self.outgoing.awaited_since(peer), config.anti_entropy_interval)
     }
 

@@ -151,6 +151,11 @@ impl Meter {
         }
     }
 
+    /// Keeps the figures although the shard has no work, because it may get more of the same copy.
+    pub(in crate::shard) fn keep(&mut self, now: Duration) {
+        self.had_work_at = now;
+    }
+
     /// Notes how many slots are left to copy.
     pub(in crate::shard) fn on_round(&mut self, now: Duration, slots_left: usize) {
         if slots_left > 0 {
@@ -209,6 +214,8 @@ pub(in crate::shard) struct CopyFlow {
     pub(in crate::shard) meter: Meter,
     /// Runs ahead of the time while hints arrive faster than [`HINT_BACKLOG_BYTES`] a second.
     hints: RateLimit,
+    /// This shard's part of that rate.
+    hint_backlog_bytes: u64,
 }
 
 impl CopyFlow {
@@ -224,12 +231,15 @@ impl CopyFlow {
             },
             meter: Meter::default(),
             hints: RateLimit::default(),
+            hint_backlog_bytes: (HINT_BACKLOG_BYTES / u64::from(shards)).max(1),
         }
     }
 
     pub(in crate::shard) fn on_hint(&mut self, now: Duration, bytes: u64) {
-        self.hints.charge(now, Some(HINT_BACKLOG_BYTES), bytes as i64);
-        self.hints.free_at = self.hints.free_at.min(now + 2 * SECOND);
+        self.hints.charge(now, Some(self.hint_backlog_bytes), bytes as i64);
+        // Behind a slow link, the hints for one shard come seconds apart.
+        self.hints.free_at =
+            self.hints.free_at.min(now + 2 * SECOND + (16 * self.window.delay()).min(END_TIME));
     }
 
     /// Whether fallbacks are delivering many hints to this shard.

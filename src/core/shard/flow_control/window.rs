@@ -6,6 +6,10 @@
 //! the bottleneck busy and its queue short, as FAST TCP and LEDBAT do. From time to time the window
 //! drops to its minimum for a few requests, in order to measure the base again.
 //!
+//! One window serves all peers, but they may be behind different links. So each path also has a *cap*,
+//! which follows the rate at which it has delivered. A window that fast peers have opened then cannot
+//! flood a slow one, and neither can many nodes that copy from the same source.
+//!
 //! Invariant: an empty window admits a request of any size. A request is overdue only when its peer
 //! has stopped answering, not when it waits behind earlier ones. Not here: what is requested.
 
@@ -14,6 +18,7 @@ use std::time::Duration;
 
 use crate::ring::MemberNumber;
 use crate::rules::{Rule, holds};
+use crate::shard::Now;
 
 /// The minimum of all shards' windows together, and that of a single one.
 const NODE_BYTES_MIN: u64 = 32 << 10;
@@ -36,6 +41,35 @@ const JITTER_MAX: Duration = Duration::from_millis(20);
 const PROBE_ANSWERS: u32 = 6;
 const ROUND_TRIPS_PER_PROBE: u32 = 48;
 
+/// A path's cap is what it delivers in its shortest delay and [`TARGET_MAX`], times this factor.
+const CAP_GAIN: f64 = 1.5;
+
+/// About three packets. Small requests leave in bursts of this size, or each would take a packet of its own.
+const BURST_BYTES: u64 = 4 << 10;
+
+/// Bytes in flight under a limit. Once that is reached, there is no room until a whole burst fits.
+#[derive(Debug, Default)]
+struct InFlight {
+    bytes: u64,
+    is_draining: bool,
+}
+
+impl InFlight {
+    fn has_room(&self, limit: u64) -> bool {
+        self.bytes < limit && !self.is_draining
+    }
+
+    fn add(&mut self, bytes: u64, limit: u64) {
+        self.bytes += bytes;
+        self.is_draining = self.bytes >= limit;
+    }
+
+    fn remove(&mut self, bytes: u64, limit: u64) {
+        self.bytes -= bytes;
+        self.is_draining &= self.bytes + BURST_BYTES.min(limit / 2) > limit;
+    }
+}
+
 /// A request in flight.
 #[derive(Debug, Clone, Copy)]
 struct Request {
@@ -43,15 +77,20 @@ struct Request {
     bytes: u64,
     sent_at: Duration,
     is_probe: bool,
+    /// The bytes that its peer had answered by then.
+    answered_before: u64,
 }
 
 /// What is known of the way to one peer and back.
 #[derive(Debug, Default)]
 struct Path {
-    in_flight: u64,
+    in_flight: InFlight,
+    cap: u64,
     /// The bytes of all requests that it has answered.
     answered: u64,
     base: Duration,
+    /// The shortest delay. Unlike the base, it does not rise with the queue of other copies.
+    least: Duration,
     /// The moving average of the delay.
     delay: Duration,
     /// The last request that it has answered, and when it did.
@@ -65,7 +104,8 @@ struct Path {
 pub(in crate::shard) struct Window {
     size: u64,
     minimum: u64,
-    in_flight: u64,
+    in_flight: InFlight,
+    last_peer: Option<MemberNumber>,
     requests: BTreeMap<u64, Request>,
     paths: BTreeMap<MemberNumber, Path>,
     /// The answers that the current measurement of the base still needs.
@@ -82,7 +122,8 @@ impl Window {
         Window {
             size: minimum,
             minimum,
-            in_flight: 0,
+            in_flight: InFlight::default(),
+            last_peer: None,
             requests: BTreeMap::new(),
             paths: BTreeMap::new(),
             probes_left: 0,
@@ -102,8 +143,29 @@ impl Window {
         }
     }
 
+    /// The bytes that may be in flight to one peer.
+    pub(in crate::shard) fn size_for(&self, peer: MemberNumber) -> u64 {
+        self.size().min(self.cap(peer))
+    }
+
+    fn cap(&self, peer: MemberNumber) -> u64 {
+        if !holds(Rule::CopyFollowsDelay) {
+            return BYTES_MAX;
+        }
+        self.paths.get(&peer).map_or(0, |path| path.cap).max(self.cap_min())
+    }
+
+    fn cap_min(&self) -> u64 {
+        (self.minimum / 4).max(BYTES_MIN)
+    }
+
     pub(in crate::shard) fn has_room(&self) -> bool {
-        self.in_flight < self.size()
+        self.in_flight.has_room(self.size())
+    }
+
+    pub(in crate::shard) fn has_room_for(&self, peer: MemberNumber) -> bool {
+        self.has_room()
+            && self.paths.get(&peer).is_none_or(|path| path.in_flight.has_room(self.cap(peer)))
     }
 
     /// How many requests are in flight.
@@ -114,7 +176,24 @@ impl Window {
     /// Sorts peers so that the one with the least to do comes first. One that answers faster is
     /// then asked more often.
     pub(in crate::shard) fn load_of(&self, peer: MemberNumber) -> impl Ord + use<> {
-        self.paths.get(&peer).map_or((0, 0), |path| (path.in_flight, path.answered))
+        // Loads are compared in whole bursts, so that a burst goes to one peer.
+        let bursts = self.paths.get(&peer).map_or((0, 0), |path| {
+            (path.in_flight.bytes / BURST_BYTES, path.answered / BURST_BYTES)
+        });
+        (!self.has_room_for(peer), bursts, self.last_peer != Some(peer))
+    }
+
+    /// The time at which this many round trips will have passed since the last answer.
+    pub(in crate::shard) fn after_round_trips(&self, count: u32) -> Duration {
+        let answers = self.paths.values().filter_map(|path| Some(path.last?.1));
+        answers.max().unwrap_or_default() + self.delay() * count
+    }
+
+    /// The recent delay of the peer that was asked last.
+    pub(in crate::shard) fn delay(&self) -> Duration {
+        self.last_peer
+            .and_then(|peer| self.paths.get(&peer))
+            .map_or(Duration::ZERO, |path| path.delay)
     }
 
     /// Whether a link would mostly be idle if requests to this peer were sent one at a time.
@@ -139,9 +218,15 @@ impl Window {
             }
         }
         let is_probe = self.probes_left > 0 && self.has_room();
-        self.requests.insert(id, Request { peer, bytes, sent_at: now, is_probe });
-        self.paths.entry(peer).or_default().in_flight += bytes;
-        self.in_flight += bytes;
+        let cap = self.cap(peer);
+        let path = self.paths.entry(peer).or_default();
+        self.requests.insert(
+            id,
+            Request { peer, bytes, sent_at: now, is_probe, answered_before: path.answered },
+        );
+        path.in_flight.add(bytes, cap);
+        self.in_flight.add(bytes, self.size());
+        self.last_peer = Some(peer);
     }
 
     /// For how long a request has been in flight.
@@ -151,8 +236,9 @@ impl Window {
 
     fn take(&mut self, id: u64) -> Option<Request> {
         let request = self.requests.remove(&id)?;
-        self.in_flight -= request.bytes;
-        self.paths.entry(request.peer).or_default().in_flight -= request.bytes;
+        self.in_flight.remove(request.bytes, self.size());
+        let cap = self.cap(request.peer);
+        self.paths.entry(request.peer).or_default().in_flight.remove(request.bytes, cap);
         Some(request)
     }
 
@@ -161,28 +247,47 @@ impl Window {
         self.take(id).map(|it| it.bytes)
     }
 
-    /// Adapts the window to the delay of an answer. Returns the request's bytes, if it was in flight.
-    pub(in crate::shard) fn on_answer(&mut self, now: Duration, id: u64) -> Option<u64> {
+    /// Adapts the window to the delay of an answer. `moved` are its real bytes, if those of the request were
+    /// an estimate. Returns the request's bytes, if it was in flight.
+    pub(in crate::shard) fn on_answer(
+        &mut self,
+        Now { elapsed: now, wall_ms }: Now,
+        id: u64,
+        moved: Option<u64>,
+    ) -> Option<u64> {
         // A window that is hardly used has not been tried, and must not grow.
-        let growth_max = if self.in_flight * 4 >= self.size { 2.0 } else { 1.0 };
+        let growth_max = if self.in_flight.bytes * 4 >= self.size { 2.0 } else { 1.0 };
         let request = self.take(id)?;
         let delay = now.saturating_sub(request.sent_at);
+        let cap = self.cap(request.peer);
+        let is_cap_lowest = cap == self.cap_min();
+        let moved = moved.unwrap_or(request.bytes);
         let path = self.paths.entry(request.peer).or_default();
         let before = path.last.replace((request, now));
         let is_fresh = before.is_none_or(|(before, _)| request.is_probe && !before.is_probe);
         path.delay = if is_fresh { delay } else { (path.delay * 7 + delay) / 8 };
-        path.base =
-            if is_fresh || request.is_probe { path.delay } else { path.base.min(path.delay) };
+        // A late probe may already wait behind the full window of another shard.
+        let rise_max = if request.is_probe { JITTER_MAX / 4 } else { Duration::ZERO };
+        path.base = if is_fresh { delay } else { path.delay.min(path.base + rise_max) };
         path.base = path.base.min(delay + JITTER_MAX);
-        path.answered += request.bytes;
+        path.least = if before.is_none() { delay } else { path.least.min(delay) };
+        if request.is_probe && is_cap_lowest {
+            // The delay is not of this copy's making, so the path may have become longer.
+            path.least += (delay - path.least) / 8;
+        }
+        path.answered += moved;
         path.timeouts = 0;
+        let round_trips = (CAP_GAIN * (path.least + TARGET_MAX).div_duration_f64(delay)).min(4.0);
+        let carried = ((path.answered - request.answered_before) as f64 * round_trips) as u64;
+        // In one round trip it at most halves or doubles.
+        path.cap = carried.clamp(cap.saturating_sub(moved / 2), cap + moved);
         if request.is_probe {
             self.probes_left = self.probes_left.saturating_sub(1);
-            // The shards of a node measure at the same time, or each would take the others' queue
+            // All shards and nodes measure at the same time, or each would take the others' queue
             // for a part of the base.
-            let period =
-                (path.base * ROUND_TRIPS_PER_PROBE).as_secs().clamp(2, 16).next_power_of_two();
-            self.next_probe = Duration::from_secs((now.as_secs() / period + 1) * period);
+            let period_ms = 1_000
+                * (path.base * ROUND_TRIPS_PER_PROBE).as_secs().clamp(2, 16).next_power_of_two();
+            self.next_probe = now + Duration::from_millis(period_ms - wall_ms % period_ms);
         } else {
             let target =
                 (TARGET_MIN + path.base / 2).min(TARGET_MAX) / (1 + u32::from(self.gives_way));
@@ -228,6 +333,21 @@ mod tests {
     const PEER: MemberNumber = MemberNumber(1);
     const SECOND: Duration = Duration::from_secs(1);
 
+    fn time(elapsed: Duration) -> Now {
+        Now { elapsed, wall_ms: elapsed.as_millis() as u64 }
+    }
+
+    #[test]
+    fn a_window_that_a_fast_peer_has_opened_does_not_flood_another() {
+        let mut window = Window::new(1);
+        for id in 0..100 {
+            window.on_sent(Duration::from_millis(id), id, PEER, window.size_for(PEER));
+            window.on_answer(time(Duration::from_millis(id + 1)), id, None);
+        }
+        assert_eq!(window.size_for(PEER), BYTES_MAX);
+        assert_eq!(window.size_for(MemberNumber(2)), NODE_BYTES_MIN / 4);
+    }
+
     #[test]
     fn shards_fill_a_link_and_keep_its_queue_short() {
         for (rate, round_trip_ms) in
@@ -242,8 +362,8 @@ mod tests {
                 let mut carried = 0;
                 while now < 120 * SECOND {
                     for (shard, window) in windows.iter_mut().enumerate() {
-                        while window.has_room() {
-                            let bytes = window.size() / 4;
+                        while window.has_room_for(PEER) {
+                            let bytes = window.size_for(PEER) / 4;
                             carried += bytes;
                             window.on_sent(now, carried, PEER, bytes);
                             free_at =
@@ -258,7 +378,7 @@ mod tests {
                     }
                     let (at, shard, id) = arrivals.pop_front().expect("a window is never closed");
                     now = at;
-                    windows[shard].on_answer(now, id);
+                    windows[shard].on_answer(time(now), id, None);
                 }
                 let share = carried as f64 / rate / now.as_secs_f64();
                 let case = format!(
@@ -280,7 +400,7 @@ mod tests {
     fn a_request_is_not_overdue_while_earlier_ones_are_answered() {
         let mut window = Window::new(1);
         (1..=3).for_each(|id| window.on_sent(Duration::from_millis(id), id, PEER, 100));
-        window.on_answer(SECOND, 2);
+        window.on_answer(time(SECOND), 2, None);
         assert_eq!(
             window.deadline(1, 5 * SECOND, 16),
             Some(5 * SECOND + Duration::from_millis(1)),

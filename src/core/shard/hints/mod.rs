@@ -341,7 +341,7 @@ impl Hints {
             if free_at > now {
                 return self.back_off(member, free_at);
             }
-            if !window.has_room() || core.offers.deltas_for(member) >= OFFERS_MAX {
+            if !window.has_room_for(member) || core.offers.deltas_for(member) >= OFFERS_MAX {
                 return;
             }
             let next = self.next_for(member, most, core.now.elapsed, &core.store);
@@ -362,7 +362,9 @@ impl Hints {
                     + head.key.as_bytes().len() as u64
                     + if core.offers_delta(values) { core.config.offer_bytes_min } else { values };
                 window.on_sent(now, request, member, bytes);
-                rate.charge(now, core.copy_rate(), bytes as i64);
+                // Every other member may be delivering hints too, and the limit is for their sum.
+                let senders = core.view.as_ref().map_or(1, |view| view.peers.len());
+                rate.charge(now, core.copy_rate(), (bytes * senders as u64) as i64);
             }
             core.load(wanted, AfterRead::DeliverHint(request));
         }
@@ -494,7 +496,7 @@ impl Hints {
             return self.deliveries.restore(request, delivery);
         }
         if let Some((window, _)) = self.flows.get_mut(&from) {
-            window.on_answer(core.now.elapsed, request);
+            window.on_answer(core.now, request, None);
         }
         self.end_request(request, delivery.to);
         self.finish_delivery(core, &delivery);

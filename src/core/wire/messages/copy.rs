@@ -1,7 +1,7 @@
 //! The messages that copy large frames in pieces, and that report on a copy. Since protocol 10.
 //!
 //! ```text
-//!   Offer   a page or a delta is too large to be sent at once ─▶
+//!   Offer   a frame is too large to be sent at once ─▶
 //!           ◀─ Wanted  some of its bytes, whenever the receiver's window has room
 //!   Piece   those bytes ─▶
 //! ```
@@ -44,8 +44,19 @@ pub struct Offer {
     pub id: u64,
     /// The length of the frame.
     pub bytes: u32,
-    /// For a delta, the actor and the counter of each dot. `None` for a page.
-    pub dots: Option<Vec<(u64, u64)>>,
+    /// What is in it.
+    pub content: OfferContent,
+}
+
+/// What an offered frame is.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OfferContent {
+    /// A page of a slot.
+    Page,
+    /// A delta with these dots, each as its actor and its counter.
+    Delta(Vec<(u64, u64)>),
+    /// The fingerprints or clocks that a round of anti-entropy has asked for.
+    Comparison,
 }
 
 /// How large the answer to an `Ask` should be. The body of that has no room for new fields, so this

@@ -82,7 +82,11 @@ pub fn sample(kind: Kind) -> Sample {
         Kind::ReplyBatch => batched::replies(),
         Kind::Copy => Sample {
             spoken: Spoken::Payload(framed(Payload::Copy(ringdove::wire::CopyMessage::Offer(
-                ringdove::wire::Offer { id: 7, bytes: 70_000, dots: Some(vec![(5, 3)]) },
+                ringdove::wire::Offer {
+                    id: 7,
+                    bytes: 70_000,
+                    content: ringdove::wire::OfferContent::Delta(vec![(5, 3)]),
+                },
             )))),
             fields: Vec::new(),
         },

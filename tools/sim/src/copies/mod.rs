@@ -6,6 +6,7 @@
 //! - `slow`: the change ends within a bound that follows from its bytes and its keys.
 //! - `waste`: most bytes that cross the link are kept.
 //! - `clients`: every read succeeds.
+//! - `queue`: the queue of the link stays so short that heartbeats would get through.
 //! - `share`: no source sends much more than the others.
 //! - `placed`: in the end every replica has its keys.
 //!
@@ -47,8 +48,11 @@ const COMPARED_BYTES: f64 = 600e3;
 /// The leader decides at most one ring in this time.
 const RING_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The node that copies.
-const RECEIVER: usize = 3;
+/// A member that is silent for this long behind a slow link is taken for down.
+const QUEUE_MAX: Duration = Duration::from_millis(1_300);
+
+/// The node behind the slow link.
+const FAR: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Cause {
@@ -61,6 +65,8 @@ enum Cause {
     Hints,
     /// The same without hints.
     CatchUp,
+    /// Another node joins, and has it as one of its sources.
+    Source,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -79,8 +85,14 @@ impl Plot {
     fn draw(seed: u64) -> Self {
         let rng = &mut SimRng::new(seed, "copy plot");
         Plot {
-            cause: [Cause::Join, Cause::Replace, Cause::Leave, Cause::Hints, Cause::CatchUp]
-                [seed as usize % 5],
+            cause: [
+                Cause::Join,
+                Cause::Replace,
+                Cause::Leave,
+                Cause::Hints,
+                Cause::CatchUp,
+                Cause::Source,
+            ][seed as usize % 6],
             bytes_per_second: rng.pick(&[250e3, 250e3, 1.25e6, 2.5e6]),
             round_trip: Duration::from_millis(rng.pick(&[1, 20, 200])),
             reads_per_second: rng.pick(&[None, None, Some(200.0), Some(3_000.0)]),
@@ -88,6 +100,11 @@ impl Plot {
             value_bytes: rng.pick(&[100, 2_000, 10_000, 100_000, 1_000_000, 8_000_000]),
             slot_stride: rng.pick(&[1, 31, 1_023]),
         }
+    }
+
+    /// The node that copies.
+    fn receiver(&self) -> usize {
+        if self.cause == Cause::Source { FAR + 1 } else { FAR }
     }
 
     fn keys(&self) -> Vec<Key> {
@@ -117,15 +134,15 @@ impl History {
         let founders: &[u16] = match plot.cause {
             Cause::Join | Cause::Replace => &[1, 2, 3],
             Cause::Leave | Cause::Hints => &[1, 2, 3, 4],
-            Cause::CatchUp => &[1, 2, 4],
+            Cause::CatchUp | Cause::Source => &[1, 2, 4],
         };
         let ring = Arc::new(ring_of(founders.iter().copied().map(member)).with_all_features());
         let rng = &mut SimRng::new(seed, "copy machines");
         let mut world = World::default();
         world
             .machines
-            .extend([1, 2, 1, plot.shards].map(|shards| Machine::new(rng.bits(), shards)));
-        world.machines[RECEIVER].is_up = plot.cause == Cause::Leave;
+            .extend([1, 2, 1, plot.shards, 2].map(|shards| Machine::new(rng.bits(), shards)));
+        world.machines[FAR].is_up = matches!(plot.cause, Cause::Leave | Cause::Source);
         world.publish(&ring);
         let mut history =
             History { plot, keys: plot.keys(), world, ring, progress: Progress::default() };
@@ -172,16 +189,16 @@ impl History {
                 .iter()
                 .for_each(|disk| disk.delay_reads(f64::from(machine.reads.rate.is_some())));
         }
-        let receiver = &mut self.world.machines[RECEIVER];
-        receiver.is_up = true;
-        receiver.downlink.rate = Some(self.plot.bytes_per_second);
-        receiver.uplink.rate = receiver.downlink.rate;
-        receiver.delay = self.plot.round_trip / 2;
+        let far = &mut self.world.machines[FAR];
+        far.is_up = true;
+        far.downlink.rate = Some(self.plot.bytes_per_second);
+        far.uplink.rate = far.downlink.rate;
+        far.delay = self.plot.round_trip / 2;
         self.world.machines[2].is_up = self.plot.cause != Cause::Replace;
-        let Member { id, name, addr, zone, weight, .. } = member(number(RECEIVER).0);
+        let Member { id, name, addr, zone, weight, .. } = member(number(self.plot.receiver()).0);
         let new = Newcomer { id, name, addr, zone, weight };
         let change = match self.plot.cause {
-            Cause::Join => Some(RingChange::Admit(new)),
+            Cause::Join | Cause::Source => Some(RingChange::Admit(new)),
             Cause::Replace => {
                 self.progress.miss(number(2));
                 Some(RingChange::Succeed { old: number(2), new })
@@ -234,13 +251,13 @@ impl History {
         let mut shards = self.world.machines.iter().flat_map(|machine| &machine.shards);
         self.ring.partitions.iter().all(|at| at.change.is_none() && at.goal.is_none())
             && shards.all(|shard| shard.hints().pending == 0)
-            && (self.ring.epoch.0 > 1 || self.lacked_by(RECEIVER).next().is_none())
+            && (self.ring.epoch.0 > 1 || self.lacked_by(FAR).next().is_none())
     }
 
     fn run(mut self) -> (String, Vec<Violation>) {
         self.begin_copy();
         let plot = self.plot;
-        let keys = self.lacked_by(RECEIVER).count() as f64;
+        let keys = self.lacked_by(plot.receiver()).count() as f64;
         // A key, its dot and the metadata of its value.
         let bytes = keys * (plot.value_bytes + 64) as f64;
         let least = (bytes / plot.bytes_per_second)
@@ -265,10 +282,11 @@ impl History {
             );
             self.world.run(RING_INTERVAL);
         }
-        let crossed = self.world.machines[RECEIVER].downlink.served as f64;
+        let crossed = self.world.machines[plot.receiver()].downlink.served as f64;
+        let far = &self.world.machines[FAR];
+        let queue = far.downlink.longest_wait.max(far.uplink.longest_wait);
         let most_sent =
-            self.world.machines[..RECEIVER].iter().map(|it| it.uplink.served).max().unwrap_or(0)
-                as f64;
+            self.world.machines[..FAR].iter().map(|it| it.uplink.served).max().unwrap_or(0) as f64;
         let slowest = self
             .world
             .replies
@@ -279,7 +297,7 @@ impl History {
         let failed =
             self.world.replies.iter().any(|(.., reply)| !matches!(reply, Response::GetReply(_)));
         let line = format!(
-            "{:.1?} of at least {least:.1} s, {:.0} % kept, reads within {slowest:.0?}; {plot:?}",
+            "{:.1?} of at least {least:.1} s, {:.0} % kept, reads within {slowest:.0?}, a queue of {queue:.0?}; {plot:?}",
             self.world.now - began,
             100.0 * bytes / crossed
         );
@@ -287,6 +305,7 @@ impl History {
             ("slow", !self.has_ended()),
             ("waste", bytes < KEPT_SHARE * (crossed - COMPARED_BYTES)),
             ("clients", failed),
+            ("queue", queue > QUEUE_MAX),
             (
                 "share",
                 plot.cause == Cause::Join
@@ -296,7 +315,8 @@ impl History {
             (
                 "placed",
                 self.has_ended()
-                    && (0..=RECEIVER).any(|node| self.lacked_by(node).next().is_some()),
+                    && (0..self.world.machines.len())
+                        .any(|node| self.lacked_by(node).next().is_some()),
             ),
         ];
         let violations = broken
@@ -318,7 +338,7 @@ pub fn run(seed: u64, broken: Option<Rule>) -> (String, Vec<Violation>) {
 mod tests {
     #[test]
     fn copies_end_within_the_time_of_their_bytes() {
-        for seed in 0..5 {
+        for seed in 0..6 {
             let (line, violations) = super::run(seed, None);
             assert!(violations.is_empty(), "seed {seed}, {}: {line}", violations[0].checker);
         }

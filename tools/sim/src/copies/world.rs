@@ -26,6 +26,8 @@ pub(super) struct Queue {
     free_at: Duration,
     /// How much it has served.
     pub(super) served: u64,
+    /// The longest time from an arrival to the end of its service.
+    pub(super) longest_wait: Duration,
 }
 
 impl Queue {
@@ -34,6 +36,7 @@ impl Queue {
         self.served += amount;
         self.free_at = self.free_at.max(now)
             + Duration::from_secs_f64(self.rate.map_or(0.0, |rate| amount as f64 / rate));
+        self.longest_wait = self.longest_wait.max(self.free_at - now);
         self.free_at
     }
 }

@@ -278,6 +278,7 @@ impl Mix {
         mix.config.source_turn_bytes = copying.pick(&[1, 1 << 20]);
         if copying.chance(0.3) {
             mix.config.offer_bytes_min = 0;
+            mix.config.offer_slots_min = 2;
             mix.config.whole_page_bytes_max = 100;
         }
         mix.takes_new_id = mix.led || mix.moves.is_some() && mix.restores();
