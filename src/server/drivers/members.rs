@@ -142,7 +142,7 @@ impl Driver {
         match connection.queue(&frame) {
             Ok(bytes) => {
                 self.context.counters.frames_out.add_single_writer(1);
-                if (spec.is_bulk || matches!(frame.message, Payload::Copy(_)))
+                if (spec.is_bulk || spec.traffic == Traffic::AntiEntropy)
                     && let Some(lane) = connection.as_lane()
                 {
                     lane.copied_since_check += bytes;

@@ -41,7 +41,7 @@ impl AntiEntropy {
         // A former replica pulls nothing. It only lets the others pull from it.
         let pulled = shared.filter(|index| view.ring.partitions[*index].is_sent(view.me));
         let (omitted, compared): (Vec<_>, Vec<_>) =
-            pulled.partition(|index| self.is_pulling_partition(core, &view.ring, *index));
+            pulled.partition(|index| self.is_known_to_differ(core, view, *index));
         let round = self.rounds.entry((peer, class)).or_default();
         round.is_repeat = round.request != 0;
         round.count += 1;
@@ -64,6 +64,12 @@ impl AntiEntropy {
         round.awaited_since = recovering.then_some(core.now.elapsed);
         let summary = Summary { class, classes, partitions, recovering };
         core.send(peer, Head::slot(leading_slot(class), request), PeerMessage::Summary(summary));
+    }
+
+    /// Whether comparing a partition would only cost traffic, because it is being pulled, or its copy is paused.
+    fn is_known_to_differ(&self, core: &Core, view: &View, index: usize) -> bool {
+        view.ring.paused && view.ring.partitions[index].incoming() == Some(view.me)
+            || self.is_pulling_partition(core, &view.ring, index)
     }
 
     /// Answers a peer's summary with the fingerprints of all slots in the partitions that differ.
@@ -90,7 +96,7 @@ impl AntiEntropy {
             let Some(index) = core.shared_partition(from, &view, first) else { continue };
             // A copy that is being filled differs in every slot, and counts for nothing yet.
             if view.ring.partitions[index].incoming() == Some(view.me)
-                && self.is_pulling_partition(core, &view.ring, index)
+                && self.is_known_to_differ(core, &view, index)
             {
                 continue;
             }

@@ -13,12 +13,13 @@ use crate::causality::{Actor, Dot};
 use crate::ring::MemberNumber;
 use crate::shard::core::Core;
 use crate::shard::flow_control::copy_flow::CopiedBytes;
+use crate::shard::flow_control::window::Window;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::in_flight::waiting::Waiting;
 use crate::shard::replies::Head;
 use crate::wire::{
     CopyMessage, Decline, FRAME_BYTES_MAX, Frame, Offer, OfferContent, Payload, PeerMessage,
-    StuckCause,
+    StuckCause, Traffic,
 };
 
 /// Comparisons that nothing waits for rest this many times as long as they took, up to the maximum.
@@ -38,6 +39,13 @@ struct Download {
     received: u32,
     /// The pieces so far, by their offsets.
     pieces: BTreeMap<u32, Bytes>,
+}
+
+/// A frame that waits for its next piece to be requested.
+#[derive(Clone, Copy)]
+pub(super) struct Turn {
+    pub(super) place: usize,
+    pub(super) source: MemberNumber,
 }
 
 /// Which limits apply to the pieces of a frame.
@@ -72,9 +80,14 @@ pub(in crate::shard) struct Downloads {
 }
 
 impl Downloads {
-    /// The member from which the next piece is requested.
-    pub(super) fn next_source(&self) -> Option<MemberNumber> {
-        self.turns.front().map(|(from, _)| *from)
+    pub(super) fn has_unrequested(&self) -> bool {
+        !self.turns.is_empty()
+    }
+
+    /// The first turn whose source can be asked for more. A slow source must not hold up the others.
+    pub(super) fn next_turn(&self, window: &Window) -> Option<Turn> {
+        let place = self.turns.iter().position(|(from, _)| window.has_room_for(*from))?;
+        Some(Turn { place, source: self.turns[place].0 })
     }
 
     /// Whether a peer's answer to a round is being fetched.
@@ -180,9 +193,9 @@ impl AntiEntropy {
         }
     }
 
-    /// Requests the next piece, of at most this size, unless its frame is no longer needed.
-    pub(super) fn request_piece(&mut self, core: &mut Core, most: u32) {
-        let Some(id @ (from, offer)) = self.downloads.turns.pop_front() else { return };
+    /// Requests at most so many further bytes of the frame at this place, unless it is no longer needed.
+    pub(super) fn request_piece(&mut self, core: &mut Core, place: usize, most: u32) {
+        let Some(id @ (from, offer)) = self.downloads.turns.remove(place) else { return };
         let Some(download) = self.downloads.open.get_mut(&id) else { return };
         let head = download.head;
         let is_needed = match &download.offer.content {
@@ -200,7 +213,7 @@ impl AntiEntropy {
         let bytes = most.min(download.offer.bytes - offset);
         download.requested += bytes;
         if download.requested < download.offer.bytes {
-            self.downloads.turns.push_front(id);
+            self.downloads.turns.insert(place, id);
         }
         let request = core.ids.draw();
         core.copying.window.on_sent(core.now.elapsed, request, from, bytes.into());
@@ -272,12 +285,7 @@ impl AntiEntropy {
                 Some(Frame { epoch: head.epoch, ..frame.map(Payload::Peer) })
             }
             // A comparison describes the moment when it was made, and keeps the epoch of that.
-            Ok(Some(frame))
-                if matches!(
-                    frame.message,
-                    PeerMessage::SlotHashes(_) | PeerMessage::Clocks(_) | PeerMessage::Closing(_)
-                ) =>
-            {
+            Ok(Some(frame)) if frame.message.spec().traffic == Traffic::AntiEntropy => {
                 Some(frame.map(Payload::Peer))
             }
             _ => {

@@ -110,22 +110,19 @@ impl AntiEntropy {
         self.held_until = None;
         loop {
             while let Some(bytes) = self.exempt_piece(core) {
-                self.request_piece(core, bytes);
+                self.request_piece(core, 0, bytes);
             }
-            let piece_source = self.downloads.next_source();
             let may_begin = !self.queue.is_empty()
                 && self.in_flight.len() < core.config.asks_max
                 && self.in_flight.len() as u64 * self.average_page_bytes.unwrap_or(0)
                     < OFFERED_BYTES_MAX;
-            let has_work = may_begin || !self.continued.is_empty() || piece_source.is_some();
+            let has_work =
+                may_begin || !self.continued.is_empty() || self.downloads.has_unrequested();
             if !has_work || !self.may_request(core) {
                 return;
             }
-            if let Some(peer) = piece_source {
-                if !core.copying.window.has_room_for(peer) {
-                    return;
-                }
-                self.request_piece(core, piece_bytes(core, peer));
+            if let Some(turn) = self.downloads.next_turn(&core.copying.window) {
+                self.request_piece(core, turn.place, piece_bytes(core, turn.source));
             } else if self.yields_to_hints(core) && core.copying.window.requests() > 0 {
                 return;
             } else if let Some(until) = self.crawls_until(core) {
@@ -140,8 +137,10 @@ impl AntiEntropy {
                     }
                     self.request_page(core, id, exchange);
                 }
-            } else {
+            } else if may_begin {
                 self.begin_exchange(core);
+            } else {
+                return;
             }
         }
     }
@@ -312,7 +311,9 @@ impl AntiEntropy {
         let charge =
             PAGE_OVERHEAD + if core.has_copying() { expected.min(bytes) } else { expected };
         core.copying.window.on_sent(core.now.elapsed, id, peer, charge);
-        core.charge_copy_rate(charge as i64);
+        // On a fast link the round trips are no brake, so the crawl gets as small a share of the rate.
+        let weight = if is_crawling { CRAWL_ROUND_TRIPS } else { 1 };
+        core.charge_copy_rate(charge as i64 * i64::from(weight));
         let window = &core.copying.window;
         let is_distant = slots < REQUESTS_PER_WINDOW
             && window.is_distant(peer)

@@ -156,6 +156,8 @@ fn count_hint(core: &mut Core, bytes: u64) {
     core.copying.on_hint(now, bytes);
     // A large hint was counted as its pieces arrived.
     if core.copying.receives_hints(now) && !core.offers_delta(bytes) {
+        // Its sender keeps to the rate too, and pulls get only what is left of it.
+        core.charge_copy_rate(bytes as i64);
         core.copying.meter.on_copied(
             now,
             core.load_shedder.worked,
