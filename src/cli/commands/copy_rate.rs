@@ -12,7 +12,7 @@ use crate::cli::render;
 use crate::ring::steps::SettingChange;
 
 /// The bytes of each unit. `Mb` is left out, because people mean either by it.
-const UNITS: [(&str, f64); 10] = [
+const UNITS: [(&str, f64); 12] = [
     ("kB", 1e3),
     ("KB", 1e3),
     ("MB", 1e6),
@@ -22,7 +22,9 @@ const UNITS: [(&str, f64); 10] = [
     ("GiB", 1_073_741_824.0),
     ("kbit", 125.0),
     ("Mbit", 125e3),
+    ("mbit", 125e3),
     ("Gbit", 125e6),
+    ("gbit", 125e6),
 ];
 
 #[derive(Serialize)]

@@ -172,8 +172,7 @@ impl Traffic {
             let is_near = |it: &MemberNumber| is_up(*it) && ring.group_of(*it) == ring.group_of(to);
             let near = Vec::from_iter(holders.filter(is_near));
             let among = if ring.counts_by_zone() && !near.is_empty() { &near } else { old };
-            let goes = among.iter().copied().filter(|replica| !new.contains(replica));
-            let Some(from) = source(&self.shares, among, goes, &is_up, first) else { continue };
+            let Some(from) = source(&self.shares, among, &is_up, first) else { continue };
             *self.links.entry((from, to)).or_default() += slots;
             self.add(&[from], slots, |share| &mut share.sends);
             self.add(&[to], slots, |share| &mut share.copies);
@@ -182,20 +181,17 @@ impl Traffic {
     }
 }
 
-/// The source of a copy: the outgoing replica, if it is up, else the live replica that sends least
-/// so far.
+/// The source of a copy. All live replicas share the sending, so it is the one that sends least so far.
 fn source(
     shares: &BTreeMap<MemberNumber, Share>,
     replica_set: &[MemberNumber],
-    mut goes: impl Iterator<Item = MemberNumber>,
     is_up: impl Fn(MemberNumber) -> bool,
     first: Slot,
 ) -> Option<MemberNumber> {
     let sends = |replica: &MemberNumber| shares.get(replica).map_or(0, |share| share.sends);
     let living = replica_set.iter().copied().filter(|replica| is_up(*replica));
     let turn = |replica: &MemberNumber| replica.0.wrapping_add(first.number());
-    goes.find(|replica| is_up(*replica))
-        .or_else(|| living.min_by_key(|replica| (sends(replica), turn(replica))))
+    living.min_by_key(|replica| (sends(replica), turn(replica)))
 }
 
 /// Whether two of these are in one zone.
