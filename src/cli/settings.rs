@@ -44,6 +44,7 @@ pub(crate) struct Settings {
     pub tls_key: Option<PathBuf>,
     pub pages: Option<PathBuf>,
     pub hold_protocol: bool,
+    pub replace_by_name: bool,
     pub no_console: bool,
     pub restored: bool,
     pub keep_id: bool,
@@ -85,6 +86,8 @@ struct File {
     pages: Option<PathBuf>,
     #[serde(rename = "hold-protocol")]
     hold_protocol: Option<bool>,
+    #[serde(rename = "replace-by-name")]
+    replace_by_name: Option<bool>,
     #[serde(rename = "no-console")]
     no_console: Option<bool>,
     #[serde(default)]
@@ -139,6 +142,7 @@ impl Settings {
             tls_key: args.tls_key.or(file.tls_key).map(path).transpose()?,
             pages: args.pages.or(file.pages).map(path).transpose()?,
             hold_protocol: args.hold_protocol.or(file.hold_protocol).unwrap_or(false),
+            replace_by_name: args.replace_by_name.or(file.replace_by_name).unwrap_or(false),
             no_console: args.no_console.or(file.no_console).unwrap_or(false),
             restored: args.restored,
             keep_id: args.keep_id,
@@ -281,6 +285,7 @@ mod tests {
             tls-key = "k"
             pages = "p"
             hold-protocol = true
+            replace-by-name = true
             no-console = true
             [limits]
             requests = 7
@@ -307,6 +312,7 @@ mod tests {
             tls_key: Some("k".into()),
             pages: Some("p".into()),
             hold_protocol: true,
+            replace_by_name: true,
             no_console: true,
             restored: false,
             keep_id: false,

@@ -189,6 +189,10 @@ impl Ring {
 
 #[doc(hidden)]
 impl View {
+    pub fn ring_with_current_names(&self) -> &std::sync::Arc<Ring> {
+        &self.ring
+    }
+
     pub fn owns(&self, slot: Slot) -> bool {
         self.is_replica(slot)
     }

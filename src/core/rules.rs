@@ -506,11 +506,13 @@ pub enum Rule {
     NewActorAfterRollback,
     /// A copy follows the delay of its pages, instead of a fixed window and a fixed timeout.
     CopyFollowsDelay,
+    /// A node that replaces a lost member is not ready before that member has left the ring.
+    ReadyWithData,
 }
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 228] = [
+    pub const ALL: [Rule; 229] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -739,6 +741,7 @@ impl Rule {
         Rule::AwaitReplicas,
         Rule::NewActorAfterRollback,
         Rule::CopyFollowsDelay,
+        Rule::ReadyWithData,
     ];
 }
 

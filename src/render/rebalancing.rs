@@ -83,7 +83,7 @@ fn partition_effects(pauses: bool, aborts: bool, changed: &ChangeOutcome) -> Str
         }
         0 => "No data moves.".to_owned(),
         _ if aborts => format!(
-            "{} rebalancing, because a replica was replaced already or is lost. Other leaving members stay. Weights keep their \
+            "{} rebalancing, because a replica was replaced already, is lost, or returns from a full disk. Other leaving members stay. Weights keep their \
              latest values.",
             if changed.paused {
                 some("partition waits to finish", "partitions wait to finish")

@@ -19,7 +19,12 @@ fn an_unanswered_change_is_reported_as_unknown_and_sent_once() {
         let endpoints = format!("{},{}", first.addr(), second.addr());
         let asked = ringdove(&[change, &["--endpoint", &endpoints]].concat()).spawn();
         let asked = asked.expect("it runs");
-        let request = first.accept().request();
+        let mut node = first.accept();
+        if change != ["pause"] {
+            node.refuse_plan();
+        }
+        let request = node.request();
+        drop(node);
         let Message::Question(Question::Change { .. } | Question::Force { .. }) = request.message
         else {
             panic!("a change, not {request:?}")
@@ -62,6 +67,26 @@ fn a_member_that_is_asked_to_leave_itself_says_when_it_has_left() {
     assert!(told.err.contains(said), "{}", told.err);
     let members = three.at(0).run(&["members", "-o", "json"]).with(0).json();
     assert_eq!(members.as_array().map(Vec::len), Some(2), "{members}");
+}
+
+#[test]
+fn apply_repeats_the_warnings_of_its_plan() {
+    let three = Three::start();
+    three.at(0).run(&["bucket", "set", "orders", "--write-level", "3"]).with(0);
+    let warning = "Requests would be refused for bucket \"orders\"";
+    let plan = three.at(0).run(&["plan", "leave", "cyd"]).with(0).out;
+    assert!(plan.contains(warning), "{plan}");
+    let applied = three.at(0).run(&["apply", "leave", "cyd"]).with(0).err;
+    assert!(applied.contains(warning), "{applied}");
+}
+
+#[test]
+fn force_epoch_says_what_it_gives_up_before_it_is_confirmed() {
+    let three = Three::start();
+    let told = three.at(0).run(&["force-epoch", "--left", "ann"]).with(2).err;
+    assert!(told.contains("of the keys lose a majority of their replicas"), "{told}");
+    let members = three.at(0).run(&["members", "-o", "json"]).with(0).json();
+    assert_eq!(members.as_array().map(Vec::len), Some(3), "{members}");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::net::{TcpListener, TcpStream};
 use bytes::{Bytes, BytesMut};
 use ringdove::ring::{ClusterId, MemberNumber, NodeId};
 use ringdove::wire::{
-    self, Failure, FailureCode, Frame, Greeting, Message, Outcome, PutReply, Welcome,
+    self, Failure, FailureCode, Frame, Greeting, Header, Message, Outcome, PutReply, Welcome,
 };
 
 use crate::tools::TIMEOUT;
@@ -77,7 +77,7 @@ pub struct Played {
 }
 
 impl Played {
-    fn frame(&mut self) -> Option<(wire::Header, bytes::Bytes)> {
+    fn frame(&mut self) -> Option<(Header, Bytes)> {
         let mut chunk = [0; 4096];
         loop {
             if let Some(frame) = wire::split_raw(&mut self.read).expect("commands send frames") {
@@ -98,6 +98,23 @@ impl Played {
     /// Waits for the next request, which may be of a kind that [`Message`] does not have.
     pub fn raw_request(&mut self) {
         self.frame().expect("a request");
+    }
+
+    /// Refuses the request for a plan, with which a command begins a change that moves data.
+    pub fn refuse_plan(&mut self) {
+        loop {
+            let (header, _) = self.frame().expect("a request");
+            let request = header.request;
+            let message = Message::Failure(Failure::new(FailureCode::Refused, "no plan"));
+            let mut out = Vec::new();
+            let Header { slot, epoch, token, .. } = header;
+            wire::encode(&Frame { slot, epoch, request, token, message }, &mut out)
+                .expect("it fits");
+            self.stream.write_all(&out).expect("the command reads");
+            if request != wire::HEARTBEAT_ID {
+                return;
+            }
+        }
     }
 
     /// The next request other than a heartbeat; `None` once the command has closed the connection.

@@ -162,6 +162,20 @@ pub(crate) struct StartArgs {
         value_parser = switch()
     )]
     pub hold_protocol: Option<bool>,
+    /// If this node is new, replace the member of its name at any address, once that has been down
+    /// for 30 s
+    #[arg(
+        long,
+        value_name = "yes|no",
+        env = "RINGDOVE_REPLACE_BY_NAME",
+        hide_env = true,
+        hide_possible_values = true,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "yes",
+        value_parser = switch()
+    )]
+    pub replace_by_name: Option<bool>,
     /// Do not serve the browser console at /console
     #[arg(
         long,

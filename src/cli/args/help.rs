@@ -95,7 +95,7 @@ const GROUPS: [Group; 8] = [
 ];
 
 /// Flags that few calls need. `-h` only names them, as it does the global flags.
-const RARE_FLAGS: [&str; 21] = [
+const RARE_FLAGS: [&str; 22] = [
     "base",
     "edited",
     "final",
@@ -109,6 +109,7 @@ const RARE_FLAGS: [&str; 21] = [
     "key-base64",
     "pages",
     "rejoin",
+    "replace-by-name",
     "restored",
     "retry",
     "salvage",

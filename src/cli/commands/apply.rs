@@ -7,6 +7,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::ring_change::parse::{basis_of, copies, leaves, weights, zones};
 use crate::cli::ring_change::send::{ask, change, print};
+use crate::cli::ring_change::warnings::Warnings;
 use crate::wire::{ChangeSet, ProposedChange, Question};
 
 /// Changes the ring.
@@ -46,14 +47,20 @@ pub(crate) async fn force(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     if !args.others_are_gone {
+        // Without the flag this is a dry run. The error says what is missing even if no node answers.
+        if let Ok(client) = connect(common).await {
+            Warnings::of_forced_epoch(&client, &args.left).await.print(output);
+        }
         return Err(CliError::usage(
             "members that are not in --left would be removed, with all data that only they have",
             "make sure that they never run again, then add --others-are-gone",
         ));
     }
     let client = connect(common).await?;
+    let warnings = Warnings::of_forced_epoch(&client, &args.left).await;
     let changed = ask(&client, Question::Force { left: args.left.clone() }).await?;
     print(None, &changed, output);
+    warnings.print(output);
     Ok(Exit::Ok)
 }
 

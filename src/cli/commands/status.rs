@@ -10,7 +10,7 @@ use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::ring_change::progress_lines::ProgressLines;
 use crate::rt;
-use crate::wire::{KeyCacheInfo, PlacementInfo, Status};
+use crate::wire::{Answer, KeyCacheInfo, PlacementInfo, Question, Status};
 
 /// The interval at which endpoints are asked while `status` waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -55,7 +55,8 @@ async fn wait_for_health(
     let mut next = left.next();
     loop {
         let endpoint = next.into_iter().cloned().collect();
-        let mut answer = ask_status(&Common { endpoint, ..common.clone() }).await;
+        let one = Common { endpoint, ..common.clone() };
+        let mut answer = ask_status(&one).await;
         if let (Ok(Report { status, .. }), Some((other, cluster)), Some(asked)) =
             (&mut answer, &first, next)
             && !status.cluster_id.is_empty()
@@ -66,7 +67,8 @@ async fn wait_for_health(
         match &answer {
             Ok(Report { status, .. })
                 if status.health == "healthy"
-                    && (is_settled(status) || Instant::now() >= until) =>
+                    && (is_settled(status) && !awaits_switch(&one).await
+                        || Instant::now() >= until) =>
             {
                 let cluster = status.cluster_id.clone();
                 first = first.or_else(|| next.map(|asked| (asked, cluster)));
@@ -99,6 +101,15 @@ async fn wait_for_health(
 /// before its connections are open, and its keys would then be missing from the counts.
 fn is_settled(status: &Status) -> bool {
     status.missing.is_empty() && !is_catching_up(status)
+}
+
+/// Whether all members are upgraded, and the cluster is about to switch to their protocol. Until then it
+/// refuses the new features.
+async fn awaits_switch(common: &Common) -> bool {
+    let Ok(client) = connect(common).await else { return true };
+    let Ok(Answer::Doctor(findings)) = client.ask(Question::Doctor).await else { return false };
+    let has = |code| findings.iter().any(|finding| finding.code == code);
+    has("switch-waits") && !has("older-release") && !has("protocol-held")
 }
 
 /// Whether a replica that was added or restored is still catching up, so that the cluster could not

@@ -6,3 +6,4 @@ mod overruled;
 pub(super) mod parse;
 pub(crate) mod progress_lines;
 pub(super) mod send;
+pub(crate) mod warnings;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use super::lost_copies;
 use super::overruled::{Outcome, overruled};
 use super::progress_lines::ProgressLines;
+use super::warnings::Warnings;
 use crate::cli::args::{Common, Format};
 use crate::cli::connection::Client;
 use crate::cli::connection::connect;
@@ -48,12 +49,14 @@ pub(crate) async fn change(
         Some(after) => client.placement().await?.and_then(|it| lost_copies::of_factor(&it, after)),
         None => None,
     };
+    let warnings = Warnings::of(&client, &set).await;
     let changed = client.apply_on(&basis, set.clone()).await?;
     match previous.filter(|_| changed.changed && output.format == Format::Table) {
         Some(copies) => output.advise(&render::aborted_copies_text(&copies, &changed)),
         None => print(first.as_ref(), &changed, output),
     }
     if changed.changed {
+        warnings.print(output);
         if let Some(note) = lost {
             output.note(&output.advice.complete(&note));
         }

@@ -88,7 +88,6 @@ impl World {
         let view = View {
             me: number(0),
             ring,
-            renamed_ring: None,
             rolled_back: false,
             memory_rollbacks: 0,
             is_avoided: false,

@@ -74,7 +74,7 @@ use std::time::Duration;
 use crate::ring::{MemberNumber, NodeId, Ring, View};
 use crate::timeouts::TimeoutFactor;
 use crate::wire::RecoveryState;
-use crate::wire::gossip::Claim;
+use crate::wire::gossip::{Claim, DiskSpace};
 
 use core::{Core, Phase, RingEvent};
 use discovery::foreign_nodes::ForeignNodes;
@@ -280,6 +280,14 @@ impl Control {
         self.core.disk_full_in = time;
     }
 
+    /// Sets the space on this node's disk. Heartbeats carry it, for plans and status answers.
+    pub fn set_disk_space(&mut self, space: Option<DiskSpace>) {
+        if let Phase::Member(members) = &mut self.core.phase {
+            members.local.space = space;
+        }
+        self.core.disk_space = space;
+    }
+
     /// Sets the problems that the server has found on this node. Used for status answers and
     /// heartbeats.
     pub fn set_notices(&mut self, notices: Vec<Notice>) {
@@ -322,6 +330,12 @@ impl Control {
     /// before the first event.
     pub fn set_hold_protocol(&mut self, hold: bool) {
         self.core.me.holds_protocol = hold;
+    }
+
+    /// Sets whether this node, if it is new, replaces the member of its name at any address. Must be
+    /// called before the first event.
+    pub fn set_replace_by_name(&mut self, replaces: bool) {
+        self.core.me.replaces_by_name = replaces;
     }
 
     /// Multiplies the deadlines at which a member is given up, and a client's change. Must be called

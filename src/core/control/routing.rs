@@ -45,6 +45,7 @@ impl Control {
             }
             (Ok(_), Phase::Left(_)) => Err(Ignored::Early),
             (Ok(datagram), Phase::Member(members)) => {
+                self.core.ignored.note_stranger(&members.ring, &datagram);
                 members.on_datagram(self.core.me.now, from, datagram, &mut self.core.effects)
             }
         };

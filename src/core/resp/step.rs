@@ -233,10 +233,10 @@ impl Settings {
         // This runs for each command, so avoid touching the ring's reference count, which is shared
         // between threads.
         let is_new = known.as_ref().map(|(ring, _)| Arc::as_ptr(ring))
-            != view.map(|it| Arc::as_ptr(it.ring_with_current_names()));
+            != view.map(|it| Arc::as_ptr(&it.ring));
         if is_new {
             let switched = view.filter(|view| view.ring.has(Feature::Renewals));
-            *known = switched.map(|view| (Arc::clone(view.ring_with_current_names()), view.me));
+            *known = switched.map(|view| (Arc::clone(&view.ring), view.me));
         }
         is_new
     }

@@ -131,7 +131,7 @@ impl Ring {
     }
 
     /// Whether a member is lost, or has rejoined under a new node ID.
-    pub(super) fn never_answers(&self, number: MemberNumber) -> bool {
+    pub(crate) fn never_answers(&self, number: MemberNumber) -> bool {
         self.lost.contains(&number) || self.member(number).is_some_and(|it| self.is_reborn(it))
     }
 

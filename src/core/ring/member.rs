@@ -71,7 +71,7 @@ pub struct Member {
     pub number: MemberNumber,
     /// The ID of the member's data directory.
     pub id: NodeId,
-    /// The member's display name.
+    /// The member's display name. The leader renews it when the member is restarted with another.
     pub name: String,
     /// The member's address, for both TCP and UDP.
     pub addr: SocketAddr,

@@ -109,7 +109,9 @@ impl Feature {
             Feature::RequestOptions => "Bucket policies, --local and --available are refused.",
             Feature::Copies => "The number of copies cannot be changed.",
             Feature::Relay => "A write crosses to another zone once for each replica there.",
-            Feature::Types => "Counters, hashes, sets and sorted sets are refused.",
+            Feature::Types => {
+                "Counters, hashes, sets and sorted sets are refused, and so are RENAME and MULTI."
+            }
             Feature::Serial => {
                 "Conditional writes are refused, and GETDEL and GETSET may give one value to two clients."
             }

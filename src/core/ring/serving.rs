@@ -79,7 +79,6 @@ mod tests {
         let unserved = View {
             me: MemberNumber(1),
             ring,
-            renamed_ring: None,
             rolled_back: false,
             memory_rollbacks: 0,
             is_avoided: false,

@@ -8,7 +8,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{MemberNumber, Ring, Slot};
+use super::{Member, MemberNumber, NodeId, Ring, Slot};
+use crate::rules::{Rule, holds};
 
 /// This node's opinion of another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -36,8 +37,6 @@ pub struct View {
     pub me: MemberNumber,
     /// The ring in force.
     pub ring: Arc<Ring>,
-    /// A copy of the ring with the members' current names, if any was restarted with another name.
-    pub renamed_ring: Option<Arc<Ring>>,
     /// Whether a member remembers more of this node's logs than they hold, so that durable data is
     /// missing.
     pub rolled_back: bool,
@@ -58,24 +57,30 @@ impl View {
         self.ring.replica_set(slot).contains(&self.me)
     }
 
-    /// The ring with the names that users know the members by. It must not be hashed, saved or sent.
-    #[inline]
-    pub fn ring_with_current_names(&self) -> &Arc<Ring> {
-        self.renamed_ring.as_ref().unwrap_or(&self.ring)
-    }
-
     /// The name of a member, or its number when the ring does not know it.
     pub fn name_of(&self, number: MemberNumber) -> String {
         let gone = || format!("member {number} (gone)");
-        self.ring_with_current_names()
-            .member(number)
-            .map_or_else(gone, |member| member.name.clone())
+        self.ring.member(number).map_or_else(gone, |member| member.name.clone())
     }
 
     /// Whether this node is still in the ring.
     #[inline]
     pub fn is_member(&self) -> bool {
         self.ring.member(self.me).is_some()
+    }
+
+    /// A member that is down, and whose place this node is meant to take: an older one of its name, or
+    /// one whose data it was restored from, with one of the `earlier_ids`.
+    ///
+    /// The cluster has one working member fewer than it seems to until that member has left the ring,
+    /// which it does once all its partitions have another complete replica.
+    pub fn predecessor(&self, earlier_ids: &[NodeId]) -> Option<&Member> {
+        let me = self.ring.member(self.me)?;
+        self.ring.members.iter().rfind(|member| {
+            let is_earlier = member.name == me.name && member.since < me.since
+                || earlier_ids.contains(&member.id);
+            is_earlier && !self.is_up(member.number) && holds(Rule::ReadyWithData)
+        })
     }
 
     /// Whether this node is leaving the ring: it hands over its data, and takes no new hints.

@@ -79,7 +79,7 @@ use std::time::Duration;
 use crate::causality::Actor;
 use crate::ring::{MemberNumber, Slot, View};
 use crate::storage::{Store, StoreError, SyncJob};
-use crate::wire::{HintStats, LogStats, ScriptEngine};
+use crate::wire::{HintStats, LogStats, RecoveryState, ScriptEngine};
 
 use self::core::Core;
 use actor_gc::ActorVotes;
@@ -245,6 +245,20 @@ impl Shard {
     /// Whether the handover of [`Shard::begin_return`] is still going on. It takes at most a few seconds.
     pub fn is_returning(&self) -> bool {
         self.core.is_returning
+    }
+
+    /// What this shard lacks, as `doctor` would hear it. No other node is asked.
+    pub fn recovery_state(&self) -> RecoveryState {
+        let core = &self.core;
+        let (class, classes) = (core.config.shard, core.config.shards);
+        RecoveryState {
+            slots: core.recovery.len(),
+            missed: core.recovery_waits_for(),
+            behind: self.anti_entropy.slots_behind(class, classes),
+            full_key_memory: core.refuses_new_keys().then_some(core.config.key_memory_max),
+            unreadable: core.unreadable_keys(class, classes),
+            copy: self.anti_entropy.own_progress(core),
+        }
     }
 
     /// Whether all peers have followed [`Shard::begin_drain`], and have their answers.

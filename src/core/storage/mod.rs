@@ -76,6 +76,7 @@ pub use repair::salvage::{SalvageReport, salvage};
 pub use restore_guard::file::{NonceChoice, PreviousRun, RestoreFile, RestoreFileError};
 pub use restore_guard::rollback::{RunEnd, Witness, note_end};
 pub use saved_journal::{JournalEnd, SavedJournal};
+pub use store::capacity::Footprint;
 pub use store::compact::{CompactionProgress, UnmovableValue};
 pub use store::fast_path::FoundKey;
 pub use store::index_jobs::{IndexJob, IndexJobResult};

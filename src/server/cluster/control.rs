@@ -32,6 +32,7 @@ use crate::server::queues::inbox::{Completion, Mailbox, frame_of};
 use crate::server::requests::validation::ControlRequest;
 use crate::server::state::context::NodeContext;
 use crate::shard::event::Origin;
+use crate::wire::gossip::DiskSpace;
 use crate::wire::{
     Answer, ChangePlan, ChangeSet, ClusterAnswer, ClusterRequest, FailureReason, LaneCheck,
     LogStats, PolicyList, Question, Response,
@@ -44,6 +45,8 @@ const MAX_CONCURRENT_PLANS: usize = 1;
 const REACH_CHECK_INTERVAL: Duration = Duration::from_millis(40);
 /// The time between two updates of the notices about Redis clients.
 const CLIENT_REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between two measurements of the free space, which the heartbeats carry.
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How many inputs may be handled before a question that waits. A node that is short of CPU time always
 /// has another input, and would otherwise never answer `status`.
 const OVERTAKING_INPUTS_MAX: u32 = 32;
@@ -80,6 +83,7 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) waiting: WaitingClients,
     pub(in crate::server) next_reach_check: Duration,
     pub(in crate::server) next_client_review: Duration,
+    pub(in crate::server) next_space_check: Duration,
     /// How much the log grew lately.
     pub(in crate::server) growth: LogGrowth,
     /// The roster from which the drivers have their topology.
@@ -193,6 +197,7 @@ impl ControlLoop {
                         return;
                     }
                 }
+                self.pass_on_disk_space();
                 self.forecast_disk_space();
                 self.review_redis_clients();
                 self.pass_on_shard_stats();
@@ -281,6 +286,26 @@ impl ControlLoop {
         self.context.is_in_place_of_member.store(is_in_place, Ordering::Relaxed);
     }
 
+    /// Periodically tells the machine how much more this node can copy.
+    fn pass_on_disk_space(&mut self) {
+        let now = self.context.clock.now().elapsed;
+        if now < self.next_space_check {
+            return;
+        }
+        self.next_space_check = now + SPACE_CHECK_INTERVAL;
+        // The next check uses this measurement.
+        self.disk.measure_free_space();
+        let shards = Vec::from_iter(self.context.drivers.iter().map(|it| it.stats().footprint));
+        let kept_free = shards.iter().map(|it| it.kept_free).max().unwrap_or(0);
+        // Only the shards notice a quota.
+        let lacks_headroom = shards.iter().any(|it| it.lacks_headroom);
+        let free = if lacks_headroom { Some(0) } else { self.disk.usage().free_bytes };
+        self.control.set_disk_space(free.map(|free| DiskSpace {
+            used_kib: shards.iter().map(|it| it.used).sum::<u64>() >> 10,
+            room_kib: free.saturating_sub(kept_free) >> 10,
+        }));
+    }
+
     /// Periodically tells the machine how long the free space of the disk will last.
     fn forecast_disk_space(&mut self) {
         let now = self.context.clock.now().elapsed;
@@ -294,8 +319,6 @@ impl ControlLoop {
         }
         let log: LogStats = logs().sum();
         self.growth.record(now, log.bytes);
-        // The next forecast uses this measurement.
-        drop(self.disk.measure());
         let free = self.disk.usage().free_bytes;
         self.control.set_disk_full_in(free.and_then(|free| self.growth.time_until_full(free)));
     }
@@ -435,6 +458,8 @@ impl ControlLoop {
                 rt::spawn(resolve).detach();
             }
             Effect::Publish(view) => {
+                // Before the view, or the node would seem ready for a moment.
+                self.context.set_unfinished_replacement(self.control.unfinished_replacement(&view));
                 // A client that finds the node serving must also get a primary from it.
                 self.publish_topology();
                 self.context.set_ring(Arc::clone(&view.ring));

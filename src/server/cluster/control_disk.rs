@@ -25,6 +25,7 @@ enum Job {
     Save(u64, Box<ControlState>),
     /// The sender is dropped when the measurement is done.
     Measure(async_channel::Sender<()>),
+    MeasureFreeSpace,
 }
 
 /// The last measurement of the data directory.
@@ -60,6 +61,10 @@ impl ControlDisk {
             // A loop that has ended needs no outcome.
             Job::Save(number, state) => {
                 drop(report.try_send(save(&directory, &context, number, *state)))
+            }
+            Job::MeasureFreeSpace => {
+                let free = free_bytes(directory.path());
+                measured.lock().unwrap_or_else(PoisonError::into_inner).free_bytes = free;
             }
             Job::Measure(_done) => {
                 let path = directory.path();
@@ -110,6 +115,13 @@ impl ControlDisk {
     /// The last measurement.
     pub(super) fn usage(&self) -> DiskUsage {
         *self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Begins a measurement of the free bytes alone, which lists no files.
+    pub(super) fn measure_free_space(&self) {
+        if self.jobs.is_empty() {
+            self.jobs.send(Job::MeasureFreeSpace).expect("the thread outlives its handle");
+        }
     }
 
     /// Begins a measurement. The future gives its result, or the one before if the disk is slow.

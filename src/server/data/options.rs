@@ -30,6 +30,9 @@ pub struct NodeOptions {
     /// Whether this node keeps its cluster from switching to a newer protocol, so that members can
     /// go back to the release that they ran before.
     pub hold_protocol: bool,
+    /// Whether a node that joins replaces the member of its name, at whatever address, once that has
+    /// been down for 30 s. It does not join until then.
+    pub replace_by_name: bool,
     /// Whether the node does not serve the browser console at `/console`.
     pub no_console: bool,
     /// Whether a node with restored or copied data joins its cluster although the member that the

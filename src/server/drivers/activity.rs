@@ -142,7 +142,7 @@ impl Driver {
     }
 
     fn name_of(&self, member: MemberNumber) -> Option<String> {
-        Some(self.lanes.view()?.ring_with_current_names().member(member)?.name.clone())
+        Some(self.lanes.view()?.ring.member(member)?.name.clone())
     }
 
     /// This node's part of an answer.

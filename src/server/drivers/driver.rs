@@ -254,6 +254,7 @@ impl Driver {
             key_cache: self.shard.key_cache(),
             history_bytes: self.shard.store().version_bytes(),
             expired_keys: self.shard.expired_keys(),
+            footprint: self.shard.store().footprint(),
         });
     }
 
@@ -269,6 +270,7 @@ impl Driver {
             index: self.shard.store().index_stats(),
             disk: self.log.disk(),
             is_returning: self.shard.is_returning(),
+            lacks: self.shard.recovery_state(),
         }
     }
 

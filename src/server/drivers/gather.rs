@@ -85,7 +85,7 @@ impl Driver {
                 let copied = stats().map(|stats| stats.copied).sum();
                 let free = free_bytes(&self.context.data).unwrap_or(0);
                 let log = LogStats { free, ..stats().map(|stats| stats.log).sum() };
-                let ring = self.lanes.view().map(|view| &**view.ring_with_current_names());
+                let ring = self.lanes.view().map(|view| &*view.ring);
                 parts.finish(NodeSums { hints, copied, log, ring })
             }
         };

@@ -256,6 +256,7 @@ impl LogAppender {
         now: Duration,
     ) {
         match &made.result {
+            _ if made.checks_headroom() => {}
             Ok(()) if made.makes() && shard.store().low_space().is_none() => {
                 self.segment_worker.succeeded()
             }

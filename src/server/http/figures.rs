@@ -72,7 +72,7 @@ pub(super) async fn own(context: &NodeContext) -> Figures {
     Figures {
         id: context.id().to_string(),
         time_ms: context.clock.wall_ms(),
-        keys: gauges.iter().map(|shard| shard.map(|shard| shard.keys)).sum(),
+        keys: gauges.iter().map(|shard| shard.as_ref().map(|shard| shard.keys)).sum(),
         disk_bytes: disk.map(|(_, key_files)| sum(|it| it.log.bytes) + key_files),
         disk_free_bytes: disk.and_then(|(free, _)| free),
         hints_pending: sum(|it| it.hints.pending),

@@ -1,7 +1,8 @@
 //! Health checks for probes and people.
 //!
-//! Invariant: `live` and `ready` depend on this node alone. If they depended on others, one failure
-//! could get every node restarted, or taken out of service.
+//! Invariant: `live` depends on this node alone, and `ready` only on whether this node does its part. If
+//! they depended on the health of others, one failure could get every node restarted, or taken out of
+//! service. A node that waits for its data gets them whether or not its sources are ready.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -128,8 +129,23 @@ async fn live(context: &NodeContext) -> Vec<Check> {
     vec![("shards", shards), ("control", control)]
 }
 
+/// The checks that the node serves requests, and that it has its data, so that the next may be stopped.
 async fn ready(context: &NodeContext) -> Vec<Check> {
     let gauges = shard_gauges(context, PROBE_TIMEOUT).await;
+    let mut checks = serving(context, &gauges);
+    let recovering: u64 = gauges.iter().flatten().map(|shard| shard.lacks.slots).sum();
+    let data = match context.unfinished_replacement() {
+        Some(why) => Err(why),
+        None if recovering > 0 => {
+            Err(format!("this node has lost data, and is catching up in {recovering} of its slots"))
+        }
+        None => Ok(()),
+    };
+    checks.push(("data", data));
+    checks
+}
+
+fn serving(context: &NodeContext, gauges: &[Option<ShardGauges>]) -> Vec<Check> {
     let ring = if !context.is_serving() {
         Err("this node is in no cluster yet".to_owned())
     } else if context.is_in_place_of_member.load(Ordering::Relaxed) {
@@ -141,7 +157,7 @@ async fn ready(context: &NodeContext) -> Vec<Check> {
     } else {
         Ok(())
     };
-    let worst = gauges.iter().map(|shard| shard.map(|shard| shard.disk));
+    let worst = gauges.iter().map(|shard| shard.as_ref().map(|shard| shard.disk));
     let storage = match worst.max_by_key(|disk| disk.map_or(3, u8::from)) {
         _ if context.progress.is_disk_hung() => {
             Err("the disk hangs, so only other members may answer".to_owned())
@@ -162,9 +178,9 @@ async fn ready(context: &NodeContext) -> Vec<Check> {
     vec![("ring", ring), ("storage", storage), ("running", running)]
 }
 
-/// The checks of readiness, and that of the policy of one bucket or of all policies.
+/// The checks that the node serves requests, and that of the policy of one bucket or of all policies.
 async fn buckets(context: &RequestContext, bucket: Option<&str>) -> Vec<Check> {
-    let mut checks = ready(context).await;
+    let mut checks = serving(context, &shard_gauges(context, PROBE_TIMEOUT).await);
     let list = Request::Cluster(ClusterRequest::Policies);
     let shows_names =
         bucket.is_some() || context.access.check(&list.spec(), context.clock.wall_ms()).is_ok();

@@ -24,8 +24,8 @@ use crate::server::state::context::NodeContext;
 use crate::storage::{free_bytes, key_file_bytes};
 use crate::wire::gossip::DiskState;
 use crate::wire::{
-    Answer, Finding, HintStats, LogStats, MemberInfo, MetricLabel, Question, RequestOutcome,
-    Response, Status,
+    Answer, Finding, HintStats, LogStats, MemberInfo, MetricLabel, Question, RecoveryState,
+    RequestOutcome, Response, Status,
 };
 
 /// A shard that takes longer to answer counts as stalled. This is less than the probes allow, so
@@ -48,9 +48,13 @@ pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Proble
     // timeout.
     let control =
         zip(ask_control(context, Question::Status), ask_control(context, Question::Members));
-    let control = zip(control, ask_control(context, Question::Doctor));
-    let ((reports, disk), ((status, all), findings)) =
-        zip(zip(shard_gauges(context, SHARD_TIMEOUT), measure_disk(context)), control).await;
+    let shards_and_findings = async {
+        let reports = shard_gauges(context, SHARD_TIMEOUT).await;
+        let findings = ask_findings(context, &reports).await;
+        (reports, findings)
+    };
+    let (((reports, findings), disk), (status, all)) =
+        zip(zip(shards_and_findings, measure_disk(context)), control).await;
     shards(&mut page, &reports);
     // The counts that a stalled shard published last may be arbitrarily old.
     let stats: Option<Vec<ShardStats>> = reports
@@ -66,7 +70,8 @@ pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Proble
         members(&mut page, &all);
         clocks(&mut page, context, &all);
     }
-    if let Some(Answer::Doctor(findings)) = findings {
+    if let Some(findings) = findings {
+        all_findings(&mut page, &findings);
         member_problems(&mut page, &findings);
     }
     notices(&mut page, context);
@@ -85,6 +90,22 @@ async fn ask_control(context: &NodeContext, question: Question) -> Option<Answer
     .await
     {
         Ok(Ok(Response::Answer(answer))) => Some(answer),
+        _ => None,
+    }
+}
+
+/// What `doctor` finds, without the problems that only the shards of other members know. Those
+/// members report them on their own pages.
+async fn ask_findings(
+    context: &NodeContext,
+    reports: &[Option<ShardGauges>],
+) -> Option<Vec<Finding>> {
+    let mut lacks = RecoveryState::default();
+    reports.iter().flatten().for_each(|shard| lacks.add(shard.lacks.clone()));
+    let own = BTreeMap::from_iter(context.view().map(|view| (view.me, lacks)));
+    let asked = LocalClient::ask_control_with(context, Question::Doctor, Some(own));
+    match rt::timeout(SCRAPE_TIMEOUT * context.timeout_factor, asked).await {
+        Ok(Ok(Response::Answer(Answer::Doctor(findings)))) => Some(findings),
         _ => None,
     }
 }
@@ -369,6 +390,17 @@ fn members(page: &mut Page, members: &[MemberInfo]) {
     page.gauge("ringdove_member_heard_seconds", "Seconds since a member was heard.", &samples);
 }
 
+/// How many findings have each code and grade.
+fn all_findings(page: &mut Page, findings: &[Finding]) {
+    let mut counts: BTreeMap<[(&str, &str); 2], u32> = BTreeMap::new();
+    for finding in findings {
+        *counts.entry([("code", &finding.code), ("grade", &finding.grade)]).or_default() += 1;
+    }
+    let samples = Vec::from_iter(counts.iter().map(|(labels, count)| (&labels[..], *count)));
+    let help = "Findings of `ringdove doctor` at this node, by their code and grade.";
+    page.gauge("ringdove_findings", help, &samples);
+}
+
 /// The problems of single members that need an operator.
 fn member_problems(page: &mut Page, findings: &[Finding]) {
     let bad = findings.iter().filter(|finding| finding.grade == Severity::Bad.name());
@@ -460,6 +492,7 @@ mod tests {
             index,
             disk,
             is_returning: false,
+            lacks: RecoveryState::default(),
         })
     }
 
@@ -472,7 +505,7 @@ mod tests {
 
     #[test]
     fn sums_have_no_sample_while_a_shard_is_stalled() {
-        let all = samples(|page| shards(page, &[shard(DiskState::Fine); 2]));
+        let all = samples(|page| shards(page, &vec![shard(DiskState::Fine); 2]));
         for sample in ["keys 6", "usual_frames_total 10", "storage_writable 1", "shards_stalled 0"]
         {
             assert!(all.contains(&format!("ringdove_{sample}")), "{sample}: {all:?}");

@@ -6,10 +6,11 @@
 
 use crate::shard::Metrics;
 use crate::storage::IndexStats;
+use crate::wire::RecoveryState;
 use crate::wire::gossip::DiskState;
 
 /// The gauges of one shard.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(in crate::server) struct ShardGauges {
     /// The shard's own counters.
     pub(in crate::server) shard: Metrics,
@@ -27,4 +28,6 @@ pub(in crate::server) struct ShardGauges {
     pub(in crate::server) disk: DiskState,
     /// Whether the shard is still taking its keys back after a restart.
     pub(in crate::server) is_returning: bool,
+    /// The data that the shard is catching up on, and its other problems.
+    pub(in crate::server) lacks: RecoveryState,
 }

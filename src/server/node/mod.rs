@@ -175,6 +175,7 @@ impl Node {
         }
         let mut control = Control::new(control, state, rand::rng().random())?;
         control.set_hold_protocol(options.hold_protocol);
+        control.set_replace_by_name(options.replace_by_name);
         control.set_timeout_factor(options.timeout_factor);
         control.set_listen_addr(addr);
         control.set_redis_off(!config.fronts.redis);
@@ -205,6 +206,7 @@ impl Node {
             closed: AtomicBool::new(false),
             is_unreached: AtomicBool::new(false),
             is_in_place_of_member: AtomicBool::new(false),
+            unfinished_replacement: Mutex::default(),
             startup_gate: StartupGate::new(FIRST_CONTACT_TIMEOUT * options.timeout_factor),
             progress: Progress::new(directory.shards),
             timeout_factor: options.timeout_factor,
@@ -246,6 +248,7 @@ impl Node {
             waiting: WaitingClients::default(),
             next_reach_check: Duration::ZERO,
             next_client_review: Duration::ZERO,
+            next_space_check: Duration::ZERO,
             growth: LogGrowth::default(),
             roster: None,
             has_left: false,

@@ -204,6 +204,7 @@ pub(in crate::server) struct ShardStats {
     /// The size of the versions.
     pub(in crate::server) history_bytes: u64,
     pub(in crate::server) expired_keys: u64,
+    pub(in crate::server) footprint: crate::storage::Footprint,
 }
 
 #[derive(Debug)]
@@ -399,7 +400,6 @@ mod tests {
         View {
             me: MemberNumber(1),
             ring,
-            renamed_ring: None,
             rolled_back: false,
             memory_rollbacks: 0,
             is_avoided: false,

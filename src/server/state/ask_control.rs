@@ -1,9 +1,12 @@
 //! In-process questions for the control machine. Both the HTTP front and the command ask them.
 
+use std::collections::BTreeMap;
+
 use super::context::NodeContext;
+use crate::ring::MemberNumber;
 use crate::server::queues::local_client::{LOCAL_CONNECTION, LocalClient, Stopped};
 use crate::shard::event::Origin;
-use crate::wire::{FailureReason, Question, Response};
+use crate::wire::{FailureReason, Question, RecoveryState, Response};
 
 impl LocalClient {
     /// Asks only the control machine, which answers from its own state. A status from it lacks the
@@ -12,10 +15,23 @@ impl LocalClient {
         context: &NodeContext,
         question: Question,
     ) -> Result<Response, Stopped> {
+        Self::ask_control_with(context, question, None).await
+    }
+
+    /// The same, after telling it what members lack, if that is given.
+    pub(in crate::server) async fn ask_control_with(
+        context: &NodeContext,
+        question: Question,
+        recovering: Option<BTreeMap<MemberNumber, RecoveryState>>,
+    ) -> Result<Response, Stopped> {
         let client = &context.local_client;
         let Some((request, answer)) = client.begin() else { return Err(Stopped) };
         let origin = Origin { driver: 0, connection: LOCAL_CONNECTION, request };
-        if !context.control.ask(origin, question) {
+        let is_queued = match recovering {
+            Some(recovering) => context.control.ask_with_recovering(origin, question, recovering),
+            None => context.control.ask(origin, question),
+        };
+        if !is_queued {
             client.answer(request, Response::Failure(FailureReason::QueueFull));
         }
         answer.reply().await

@@ -66,6 +66,8 @@ pub(in crate::server) struct NodeContext {
     pub(in crate::server) is_unreached: AtomicBool,
     /// Whether the node is a cluster of one in the place of a member that has lost its disk.
     pub(in crate::server) is_in_place_of_member: AtomicBool,
+    /// Why the node is not ready, while it is taking the place of a lost member.
+    pub(in crate::server) unfinished_replacement: Mutex<Option<String>>,
     /// What the watchdog sees of the node's threads.
     pub(in crate::server) progress: Arc<Progress>,
     /// Multiplies the deadlines at which the node gives up.
@@ -179,6 +181,15 @@ impl NodeContext {
     #[cfg(feature = "http")]
     pub(in crate::server) fn clock_offsets(&self) -> BTreeMap<NodeId, i64> {
         self.clock_offsets.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(in crate::server) fn set_unfinished_replacement(&self, why: Option<String>) {
+        *self.unfinished_replacement.lock().unwrap_or_else(PoisonError::into_inner) = why;
+    }
+
+    #[cfg(feature = "http")]
+    pub(in crate::server) fn unfinished_replacement(&self) -> Option<String> {
+        self.unfinished_replacement.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The node ID.

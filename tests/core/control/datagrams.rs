@@ -83,6 +83,7 @@ fn beat() -> Heartbeat {
         disk_was_slow: false,
         expiry_backlog_s: 0,
         cut_off_from: None,
+        space: None,
         correction_ms: 0,
         clock_unchecked: false,
         latest_probe: None,
@@ -284,6 +285,7 @@ fn the_largest_datagrams_fit() {
         calls_for_founding: true,
         vote: Some(big),
         original: true,
+        backup_epoch: None,
     });
     let protocols = Protocols::from([u16::MAX; 4]);
     let any = Hello {
@@ -302,7 +304,15 @@ fn the_largest_datagrams_fit() {
     let size = Some(ClusterSize { members: u32::MAX, keys: Some(big) });
     let member = Hello { history: history.clone(), size, is_reached: true, ..any.clone() };
     let stage = FoundingStage::Voted { proposal: big, ring: big };
-    let new = Hello { stage, seed: Some(u16::MAX), peer: Some(far), is_reached: true, ..any };
+    let new = Hello {
+        stage,
+        seed: Some(u16::MAX),
+        peer: Some(far),
+        is_reached: true,
+        replaces_by_name: true,
+        ..any
+    };
+    let history = history.map(|it| NodeHistory { backup_epoch: Some(Epoch(u32::MAX)), ..it });
     let hellos = [
         Hello { seeks: seeks.clone(), ..member.clone() },
         Hello {
@@ -363,6 +373,7 @@ fn the_largest_datagrams_fit() {
         redis_off: true,
         keys_full: true,
         stall: Some(ringdove::wire::gossip::StallCause::Shard),
+        space: Some(ringdove::wire::gossip::DiskSpace { used_kib: big, room_kib: big }),
         disk_was_slow: true,
         expiry_backlog_s: u32::MAX,
         cut_off_from: Some(of),

@@ -1,6 +1,6 @@
 //! What members find out about each other beside liveness: clocks, notices and addresses.
 
-use ringdove::control::{Event, Notice, Severity};
+use ringdove::control::{Event, Notice, Secrecy, Severity};
 
 use super::net::{Net, addr, finding, seconds};
 
@@ -108,4 +108,33 @@ fn members_that_all_moved_advise_new_seeds_and_one_restart_with_them_is_enough()
     net.start(0);
     assert!(net.run_until(seconds(20.0), Net::settled));
     assert_eq!(finding(&net, 1, "moved"), None);
+}
+
+fn set_secrecy(net: &mut Net, place: usize, newest: u64, older: bool) {
+    let machine = net.nodes[place].machine.as_mut().expect("it runs");
+    machine.set_secrecy(Secrecy { newest, older, plain: false });
+}
+
+#[test]
+fn members_with_two_secrets_in_different_orders_are_not_said_to_lack_one() {
+    let mut net = Net::cluster(11, 3);
+    net.run(10.0);
+    (0..3).for_each(|place| set_secrecy(&mut net, place, if place == 1 { 8 } else { 7 }, true));
+    net.run(10.0);
+    for place in 0..3 {
+        let found = finding(&net, place, "two-secrets").expect("a finding");
+        assert!(found.what.contains("have different secrets on top"), "{found:?}");
+    }
+}
+
+#[test]
+fn a_member_that_accepts_an_old_secret_is_still_named_while_it_is_down() {
+    let mut net = Net::cluster(12, 3);
+    net.run(10.0);
+    (0..3).for_each(|place| set_secrecy(&mut net, place, 7, place == 1));
+    net.run(10.0);
+    net.kill(1);
+    net.run(20.0);
+    let found = finding(&net, 0, "two-secrets").expect("a finding");
+    assert!(found.what.starts_with("n2 still accepts an old secret"), "{found:?}");
 }

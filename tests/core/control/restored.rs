@@ -106,6 +106,39 @@ fn a_backup_from_before_a_replacement_is_named_with_the_way_out() {
     assert!(net.run_until(seconds(120.0), |net| are_one_cluster(net, &[0, 1, 2])));
 }
 
+/// Some partitions have only restored replicas, and would go back. The others would keep the later writes.
+#[test]
+fn a_rollback_waits_if_a_member_that_joined_after_the_backups_has_its_data() {
+    let mut net = Net::cluster(98, 3);
+    assert!(net.run_until(seconds(20.0), |net| are_one_cluster(net, &[0, 1, 2])));
+    let backups = copies(&net, &[0, 1, 2]);
+    let later = net.add(&[0, 1, 2]);
+    net.start(later);
+    assert!(net.run_until(seconds(60.0), |net| are_one_cluster(net, &[0, 1, 2, 3])));
+    go_on_until(&mut net, 0, rests);
+    net.run(5.0);
+    (0..3).for_each(|place| net.kill(place));
+    for (place, backup) in backups.iter().enumerate() {
+        let mut state = backup.clone();
+        // The restore-detection file is still there, and remembers the newest ring.
+        let file = net.nodes[place].disk.clone();
+        state.succeed(Some(&file), true, &mut net.rng.0);
+        net.nodes[place].disk = state;
+        net.start(place);
+    }
+    net.run(60.0);
+    assert!((0..3).all(|place| net.ring_of(place).is_none()));
+    let said = format!("{:?}", net.machine(0).doctor());
+    assert!(said.contains("n4 joined after the backups"), "{said}");
+    assert!(said.contains("--left n1,n2,n3 --others-are-gone"), "{said}");
+
+    net.kill(later);
+    net.run(20.0);
+    let left = ["n1", "n2", "n3"].map(str::to_owned).to_vec();
+    ask(&mut net, 0, Ask::Force { left }).expect("forced");
+    assert!(net.run_until(seconds(60.0), |net| are_one_cluster(net, &[0, 1, 2])));
+}
+
 /// The machines of a cluster come back after its backups were started elsewhere. No rule can keep
 /// them from running, so both sides report it, and the advised restart makes them one cluster.
 #[test]

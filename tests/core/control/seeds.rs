@@ -241,6 +241,20 @@ fn a_cluster_name_keeps_a_node_out_and_both_sides_say_so() {
 }
 
 #[test]
+fn two_clusters_of_which_only_one_has_a_name_are_told_how_to_merge() {
+    let mut net = Net::empty(9);
+    net.add_all(2, &[]);
+    net.nodes[0].config.cluster = Some("shop".to_owned());
+    (0..2).for_each(|place| net.start(place));
+    net.run(5.0);
+    net.nodes[1].config.seeds = vec![addr(0).to_string()];
+    restart_in(&mut net, 1, None);
+    net.run(30.0);
+    let found = finding(&net, 0, "other-cluster-name").expect("a finding");
+    assert!(found.next.contains("ringdove import"), "{found:?}");
+}
+
+#[test]
 fn a_node_that_joins_while_the_cluster_is_being_named_keeps_no_member_out() {
     let mut net = Net::cluster(7, 3);
     await_one_cluster(&mut net);
@@ -259,7 +273,7 @@ fn a_node_that_joins_while_the_cluster_is_being_named_keeps_no_member_out() {
         net.run(0.1);
         let is_member = net.machine(new).members().len() == 4;
         was_member |= is_member;
-        let kept_out = finding(&net, new, "other-cluster-name").filter(|_| is_member);
+        let kept_out = finding(&net, new, "other-cluster-name");
         assert!(kept_out.is_none(), "{kept_out:?}");
     }
     assert!(was_member);

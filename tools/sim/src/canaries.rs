@@ -456,6 +456,7 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
         _ if CONFIRMATIONS.contains(&rule) => Profile::Batched,
         _ if WATCHES.contains(&rule) => Profile::Watches,
         _ if OUTAGES.contains(&rule) => Profile::Outages,
+        _ if rule == Rule::ReadyWithData => Profile::Replacements,
         _ if HISTORY.contains(&rule) => Profile::History,
         _ if TRANSACTIONS.contains(&rule) => Profile::Transactions,
         _ if ZONES.contains(&rule) => Profile::Zones,

@@ -194,6 +194,12 @@ fn repeated_removals_and_nodes_that_were_away_keep_every_promise() {
 }
 
 #[test]
+fn wiping_each_node_when_the_last_is_ready_loses_nothing() {
+    let counts = exercising(0..200, Profile::Replacements, claims!(ok_writes, successors, gone));
+    assert_eq!((counts.excused, counts.given_up), (0, 0));
+}
+
+#[test]
 fn histories_with_crashes_keep_every_promise() {
     exercising(3_000_000..3_000_300, Profile::Crashes, claims!(power_losses, restarts));
 }

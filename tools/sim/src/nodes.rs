@@ -75,7 +75,6 @@ impl Nodes {
         View {
             me,
             ring,
-            renamed_ring: None,
             rolled_back: node.is_rolled_back && node.peer_is_up.values().any(|is_up| *is_up),
             memory_rollbacks: 0,
             is_avoided: node.is_avoided,

@@ -64,6 +64,7 @@ const PINNED: &[(Rule, u64)] = &[
     (Rule::AwaitReplicas, 750),
     (Rule::NewActorAfterRollback, 2),
     (Rule::CopyFollowsDelay, 0),
+    (Rule::ReadyWithData, 0),
 ];
 
 #[test]

@@ -73,7 +73,6 @@ impl Nodes {
             let view = View {
                 me: MemberNumber(number),
                 ring: Arc::clone(&ring),
-                renamed_ring: None,
                 rolled_back: false,
                 memory_rollbacks: 0,
                 is_avoided: false,

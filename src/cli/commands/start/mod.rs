@@ -181,6 +181,7 @@ fn options_of(settings: &Settings, common: &Common) -> NodeOptions {
         rejoin: settings.rejoin,
         replica_wait: Some(REPLICA_WAIT),
         hold_protocol: settings.hold_protocol,
+        replace_by_name: settings.replace_by_name,
         no_console: settings.no_console,
         default_timeout: None,
         timeout_factor: common.timeout_factor,

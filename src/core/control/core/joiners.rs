@@ -1,4 +1,4 @@
-//! The nodes that are ready to join this member's cluster, and whether they may.
+//! The nodes that are ready to join this member's cluster, whether they may, and which members they replace.
 //!
 //! Invariant: a node counts as ready only after it has answered at the address that it advertises.
 //! So the ring gets no address that leads nowhere, or to another node. `ring_driver` admits them.
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{Core, Phase};
 use crate::control::event::{Effect, Now};
-use crate::ring::{NodeId, is_name};
+use crate::ring::{Member, MemberNumber, NodeId, Ring, is_name};
 use crate::rules::{Rule, holds};
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
 
@@ -26,6 +26,8 @@ pub(in crate::control) struct Joiner {
     pub(in crate::control) last_seen: Now,
     /// The member whose own directory the node runs on, under a new ID.
     pub(in crate::control) original: Option<NodeId>,
+    /// Whether the node replaces the member of its name at any address.
+    replaces_by_name: bool,
     /// The newest protocol of the node's release.
     speaks: u16,
     /// Whether the node's cluster name allows it to join.
@@ -61,6 +63,7 @@ impl Core {
                 since: before.map_or(self.me.now, |joiner| joiner.since),
                 last_seen: self.me.now,
                 original: past.and_then(|past| past.ids.first().copied()),
+                replaces_by_name: hello.replaces_by_name,
                 speaks: hello.protocols.speaks,
                 // While a cluster is being named, a node may have got its name from another member.
                 has_name: self.me.cluster_name().is_empty() || self.me.has_cluster_name(hello),
@@ -81,6 +84,50 @@ impl Core {
             self.register.show_ring(card.id, &mut out);
             self.carry_out(out);
         }
+    }
+
+    /// The member that a ready node replaces. It may be one that was removed while it was down.
+    pub(in crate::control) fn replaced_by(
+        &self,
+        ring: &Ring,
+        card: &FounderInfo,
+    ) -> Option<MemberNumber> {
+        self.former_self(ring, card).max(self.namesake(ring, card))
+    }
+
+    /// The member whose directory a node runs on, or whose name and address it has, with a wiped
+    /// directory or an old copy. That member cannot be running.
+    fn former_self(&self, ring: &Ring, card: &FounderInfo) -> Option<MemberNumber> {
+        let original = self.joiners.get(&card.id).and_then(|joiner| joiner.original);
+        let Phase::Member(members) = &self.phase else { return None };
+        let place = (&card.name, card.addr);
+        let is_replaced = |member: &&Member| {
+            // The ring has the address at which a member joined. It may have moved since.
+            let known = members.others.get(&member.number);
+            Some(member.id) == original
+                || (&member.name, member.addr) == place
+                || known.is_some_and(|known| (&known.name, known.addr) == place)
+        };
+        // A node that was wiped repeatedly matches several members, and replaces the latest.
+        let member = ring.members.iter().filter(is_replaced).map(|member| member.number).max();
+        let away = || ring.away.iter().find(|away| Some(away.id) == original);
+        member.or_else(|| away().map(|away| away.number))
+    }
+
+    /// The latest member of a node's name, if the node was started to replace that at any address.
+    fn namesake(&self, ring: &Ring, card: &FounderInfo) -> Option<MemberNumber> {
+        let joiner = self.joiners.get(&card.id).filter(|it| it.original.is_none())?;
+        let namesake = ring.members.iter().rfind(|member| member.name == card.name)?;
+        joiner.replaces_by_name.then_some(namesake.number)
+    }
+
+    /// Whether a node would replace a member at another address that is up, or may only be restarting.
+    pub(in crate::control) fn waits_for_namesake(&self, card: &FounderInfo) -> bool {
+        let Phase::Member(members) = &self.phase else { return false };
+        self.namesake(&members.ring, card).is_some_and(|namesake| {
+            self.former_self(&members.ring, card) < Some(namesake)
+                && !members.is_missing(namesake, self.me.now)
+        })
     }
 
     /// Why a node may not join, if it may not.
@@ -112,7 +159,10 @@ impl Core {
     /// member that it replaces takes a moment to count as down.
     pub(in crate::control) fn join_refusal(&self, id: NodeId) -> Option<JoinRefusal> {
         let joiner = self.joiners.get(&id)?;
-        self.objection(joiner).filter(|_| self.me.now >= joiner.since + JOINER_TIMEOUT)
+        let waits = || self.waits_for_namesake(&joiner.card).then_some(JoinRefusal::Namesake);
+        self.objection(joiner)
+            .or_else(waits)
+            .filter(|_| self.me.now >= joiner.since + JOINER_TIMEOUT)
     }
 
     fn present_joiners(&self) -> impl Iterator<Item = &Joiner> {
@@ -137,7 +187,9 @@ impl Core {
     pub(in crate::control) fn refused_joiners(
         &self,
     ) -> impl Iterator<Item = (&FounderInfo, JoinRefusal)> {
-        let refusal = |id| self.join_refusal(id).filter(|why| *why != JoinRefusal::ClusterName);
+        let is_about_address =
+            |why: &JoinRefusal| !matches!(why, JoinRefusal::ClusterName | JoinRefusal::Namesake);
+        let refusal = move |id| self.join_refusal(id).filter(is_about_address);
         self.present_joiners()
             .filter_map(move |joiner| Some((&joiner.card, refusal(joiner.card.id)?)))
     }

@@ -27,12 +27,11 @@ use super::register::{Register, quorum};
 use super::ring_analysis::progress_estimate::ProgressEstimate;
 use super::ring_analysis::step_times::StepTimes;
 use super::state::{ControlConfig, ControlState};
-use crate::ring::{Member, MemberNumber, NodeId, Ring};
+use crate::ring::{MemberNumber, NodeId, Ring};
 use crate::timeouts::TimeoutFactor;
 use crate::wire::RecoveryState;
 use crate::wire::control::ControlMessage;
-use crate::wire::datagram::FounderInfo;
-use crate::wire::gossip::DiskState;
+use crate::wire::gossip::{DiskSpace, DiskState};
 
 use joiners::Joiner;
 use persist::PersistState;
@@ -90,6 +89,8 @@ pub(super) struct Core {
     pub(super) recovering: BTreeMap<MemberNumber, RecoveryState>,
     /// After how long this node's disk will be full at the present rate, if that is known.
     pub(super) disk_full_in: Option<Duration>,
+    /// The space on this node's disk, once the server has measured it.
+    pub(super) disk_space: Option<DiskSpace>,
     /// The secrets that protect this node, once the server has reported them.
     pub(super) secrecy: Option<Secrecy>,
     /// Problems that the server has found about this node.
@@ -134,6 +135,7 @@ impl Core {
                 now: Duration::ZERO,
                 past: None,
                 holds_protocol: false,
+                replaces_by_name: false,
                 timeout_factor: TimeoutFactor::ONE,
                 redis_off: false,
                 dialled: BTreeMap::new(),
@@ -151,6 +153,7 @@ impl Core {
             disks: BTreeMap::new(),
             recovering: BTreeMap::new(),
             disk_full_in: None,
+            disk_space: None,
             secrecy: None,
             notices: Vec::new(),
             ignored: IgnoredDatagrams::default(),
@@ -218,30 +221,6 @@ impl Core {
             | ControlMessage::Greet
             | ControlMessage::Everybody(_) => false,
         }
-    }
-
-    /// The member that a ready node replaces. That is the member whose directory the node runs on,
-    /// or the one whose name and address it has, with a wiped directory or an old copy. It may be a
-    /// member that was removed while it was down.
-    pub(in crate::control) fn replaced_by(
-        &self,
-        ring: &Ring,
-        card: &FounderInfo,
-    ) -> Option<MemberNumber> {
-        let original = self.joiners.get(&card.id).and_then(|joiner| joiner.original);
-        let Phase::Member(members) = &self.phase else { return None };
-        let place = (&card.name, card.addr);
-        let is_replaced = |member: &&Member| {
-            // The ring has the address at which a member joined. It may have moved since.
-            let known = members.others.get(&member.number);
-            Some(member.id) == original
-                || (&member.name, member.addr) == place
-                || known.is_some_and(|known| (&known.name, known.addr) == place)
-        };
-        // A node that was wiped repeatedly matches several members, and replaces the latest.
-        let member = ring.members.iter().filter(is_replaced).map(|member| member.number).max();
-        let away = || ring.away.iter().find(|away| Some(away.id) == original);
-        member.or_else(|| away().map(|away| away.number))
     }
 
     /// The protocol that this node's cluster has switched to, as far as this node knows or

@@ -58,7 +58,7 @@ impl Core {
         if let Phase::Member(members) = &self.phase {
             // The shards must know, or they would go on with the previous ring.
             let (ring, peers) = (Arc::clone(ring), BTreeMap::new());
-            let view = View { ring, renamed_ring: None, peers, ..members.view() };
+            let view = View { ring, peers, ..members.view() };
             self.effects.push(Effect::Publish(view));
         }
         self.next_pull = self.me.now;
@@ -125,6 +125,7 @@ impl Core {
             disk_was_slow: false,
             expiry_backlog_s: 0,
             cut_off_from: None,
+            space: self.disk_space,
             disks: self.worst_disk(),
             announced: (ring.epoch, 0, DiskState::Fine, false),
             version: 1,
@@ -176,6 +177,9 @@ pub(in crate::control) fn describe_change(old: &Ring, new: &Ring) -> String {
                 new.epoch,
                 if more == 1 { "actor ID is" } else { "actor IDs are" }
             )
+        }
+        (true, true) if old.members.iter().zip(&new.members).any(|(a, b)| a.name != b.name) => {
+            format!("epoch {}: members have new names", new.epoch)
         }
         (true, true) if new.restores != old.restores => {
             format!("epoch {}: replicas that have lost data vote again", new.epoch)

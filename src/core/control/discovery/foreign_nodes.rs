@@ -80,6 +80,7 @@ impl ForeignNodes {
             theirs: hello.cluster_name.clone(),
             ours: core.me.cluster_name().to_owned(),
             is_member: *kind == Kind::Misnamed || has_joined(hello),
+            merge: merge_advice(core, hello),
         }));
         problems
     }
@@ -166,6 +167,23 @@ impl ForeignNodes {
     }
 }
 
+/// How to merge this cluster and that of a hello's sender, if they may have been meant as one. The sender
+/// gives the same advice.
+fn merge_advice(core: &Core, hello: &Hello) -> Option<String> {
+    let (Phase::Member(members), FoundingStage::Founded { .. }) = (&core.phase, hello.stage) else {
+        return None;
+    };
+    let ours = ClusterSeen::of(&core.member_hello(members, core.me.config.advertise));
+    let theirs = ClusterSeen::of(hello);
+    (theirs.id != ours.id && theirs.may_be_merged_with(&ours)).then(|| {
+        if theirs.weight() > ours.weight() {
+            ours.merge_into(&theirs)
+        } else {
+            theirs.merge_into(&ours)
+        }
+    })
+}
+
 /// Why the sender of a hello is a problem, if it is.
 fn kind_of(core: &Core, hello: &Hello) -> Option<Kind> {
     let me = &core.me;
@@ -173,7 +191,10 @@ fn kind_of(core: &Core, hello: &Hello) -> Option<Kind> {
     let (Phase::Member(members), FoundingStage::Founded { cluster, .. }) =
         (&core.phase, hello.stage)
     else {
-        return is_misnamed.then_some(Kind::Stranger);
+        // While a cluster is being named, a joining node is called by members with and without the name.
+        let may_be_naming = matches!(hello.stage, FoundingStage::Founded { .. })
+            && (hello.cluster_name.is_empty() || me.cluster_name().is_empty());
+        return (is_misnamed && !may_be_naming).then_some(Kind::Stranger);
     };
     if cluster == members.ring.cluster {
         let is_copy = hello.card.id == me.state.id && hello.card.addr != me.config.advertise;

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use super::founders::{Obstacle, Survey};
 use crate::control::event::Dialled;
+use crate::control::gossip::MISSING_AFTER;
 use crate::control::local_node::seeds::Lookup;
 use crate::shell;
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
@@ -220,6 +221,11 @@ impl Survey<'_> {
             Obstacle::Refused(_, JoinRefusal::Loopback) => {
                 format!("members on other machines cannot use the loopback address {own}")
             }
+            Obstacle::Refused(_, JoinRefusal::Namesake) => format!(
+                "this node replaces the member {} once that has been down for {} s",
+                self.me.config.name,
+                MISSING_AFTER.as_secs()
+            ),
             Obstacle::Refused(hello, JoinRefusal::Other) => {
                 format!("{} does not admit this node", shown(&hello.card))
             }
@@ -269,6 +275,9 @@ impl Survey<'_> {
             }
             Obstacle::OtherName(_) | Obstacle::Refused(_, JoinRefusal::ClusterName) => {
                 "correct the seeds, or start both with the same --cluster".into()
+            }
+            Obstacle::Refused(_, JoinRefusal::Namesake) => {
+                "if both are meant to run, give this node another --name".into()
             }
             Obstacle::TwoClusters(first, _) => format!("correct the seeds, or {}", ask(first)),
             Obstacle::SameId(_) => "start it with an empty one".into(),

@@ -19,9 +19,9 @@ use crate::control::event::Effect;
 use crate::ring::{Epoch, MemberNumber, NodeId};
 use crate::wire::datagram::Datagram;
 use crate::wire::gossip::{
-    BODY_BYTES, Claim, ContactInfo, Digest, DiskState, FactVersion, Gossip, GossipHeader,
-    Heartbeat, IndirectProbe, LatestProbe, MemberDetails, MemberState, News, NoticeCode, Protocols,
-    StallCause, heartbeat_bytes,
+    BODY_BYTES, Claim, ContactInfo, Digest, DiskSpace, DiskState, FactVersion, Gossip,
+    GossipHeader, Heartbeat, IndirectProbe, LatestProbe, MemberDetails, MemberState, News,
+    NoticeCode, Protocols, StallCause, heartbeat_bytes,
 };
 
 /// What this node says of itself.
@@ -39,6 +39,8 @@ pub(in crate::control) struct LocalMember {
     pub incarnation: u64,
     /// Whether this node's disks accept writes.
     pub disks: DiskState,
+    /// The space on this node's disk, if that is known.
+    pub space: Option<DiskSpace>,
     /// Why this node does not store writes in time, or did not until a moment ago.
     pub stall: Option<StallCause>,
     /// Whether an operation of this node's disk was slow a short while ago.
@@ -192,6 +194,7 @@ impl Membership {
             disk_was_slow: self.local.disk_was_slow,
             expiry_backlog_s: self.local.expiry_backlog_s,
             cut_off_from: self.local.cut_off_from,
+            space: self.local.space,
             time_ms: 0,
             correction_ms: 0,
             clock_unchecked: false,

@@ -80,9 +80,9 @@ use crate::timeouts::TimeoutFactor;
 const CORRECTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// After how long a down member counts as *missing*. Before that it may just be restarting. A
-/// missing member gets no partitions that others can take, and is no longer waited for if it is
-/// leaving.
-const MISSING_AFTER: Duration = Duration::from_secs(30);
+/// missing member gets no partitions that others can take, is no longer waited for if it is
+/// leaving, and can be replaced by a node of its name.
+pub(super) const MISSING_AFTER: Duration = Duration::from_secs(30);
 
 /// Why a datagram was ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -265,7 +265,12 @@ impl Membership {
         self.others = others
             .map(|member| {
                 let known = before.remove(&member.number);
-                (member.number, known.unwrap_or_else(|| RemoteMember::new(member, moved, now)))
+                let mut known = known.unwrap_or_else(|| RemoteMember::new(member, moved, now));
+                // A member that is down cannot tell its new name itself.
+                if known.details.is_none() {
+                    known.name.clone_from(&member.name);
+                }
+                (member.number, known)
             })
             .collect();
         let mut members = Vec::from_iter(&ring.members);

@@ -12,8 +12,8 @@ use crate::control::event::Now;
 use crate::control::state::Moved;
 use crate::ring::{Epoch, Member, MemberNumber, NodeId};
 use crate::wire::gossip::{
-    Claim, ContactInfo, Digest, FactVersion, GossipHeader, Heartbeat, MemberDetails, MemberState,
-    NoticeCode, Protocols, StallCause,
+    Claim, ContactInfo, Digest, DiskSpace, FactVersion, GossipHeader, Heartbeat, MemberDetails,
+    MemberState, NoticeCode, Protocols, StallCause,
 };
 
 /// For how long datagrams from before a member's restart may still arrive after it.
@@ -115,6 +115,8 @@ pub(in crate::control) struct RemoteMember {
     pub expiry_backlog_s: u32,
     /// A member to which it says that it cannot send data.
     pub cut_off_from: Option<MemberNumber>,
+    /// The space on its disk, as it last said.
+    pub space: Option<DiskSpace>,
 }
 
 impl RemoteMember {
@@ -170,6 +172,7 @@ impl RemoteMember {
             disk_was_slow: false,
             expiry_backlog_s: 0,
             cut_off_from: None,
+            space: None,
         }
     }
 
@@ -294,6 +297,7 @@ impl RemoteMember {
         self.disk_was_slow = beat.disk_was_slow;
         self.expiry_backlog_s = beat.expiry_backlog_s;
         self.cut_off_from = beat.cut_off_from;
+        self.space = beat.space;
         self.protocols = Some((beat.head.boot, beat.protocols));
         self.notices.clone_from(&beat.notices);
         if !self.log_compared && !beat.log.is_empty() {

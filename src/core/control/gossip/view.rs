@@ -16,8 +16,8 @@ use std::time::Duration;
 use super::{Membership, RemoteMember};
 use crate::control::event::{Effect, Now, Route};
 use crate::control::state::Moved;
-use crate::ring::{Epoch, Liveness as Opinion, Member, MemberNumber, NodeId, Peer, Ring, View};
-use crate::wire::gossip::{DiskState, MemberState};
+use crate::ring::{Epoch, Liveness as Opinion, MemberNumber, NodeId, Peer, Ring, View};
+use crate::wire::gossip::{DiskSpace, DiskState, MemberState};
 
 /// The least time between two views that gossip causes, because a view is as long as the ring.
 /// Events on this node itself are published at once.
@@ -74,8 +74,23 @@ impl Membership {
         self.others.get(&number).map(|known| known.name.clone()).unwrap_or_default()
     }
 
-    /// A copy of the ring with the members' current names. The ring itself has the names with which
-    /// they joined, and they may have been restarted with others since.
+    /// The members whose running processes have other names than the ring has for them.
+    pub fn renamed(&self) -> impl Iterator<Item = (MemberNumber, &str)> {
+        // What an earlier process said may be older than the ring.
+        let is_current = |known: &RemoteMember| {
+            known.up && known.details.as_ref().is_some_and(|it| it.stamp.boot == known.boot)
+        };
+        self.ring.members.iter().filter_map(move |member| {
+            let name = match self.others.get(&member.number) {
+                Some(known) => is_current(known).then_some(&known.name)?,
+                None => &self.local.name,
+            };
+            (*name != member.name).then_some((member.number, name.as_str()))
+        })
+    }
+
+    /// A copy of the ring with the members' current names. The ring itself gets a new name a moment
+    /// later, and only while it can be changed.
     pub fn ring_with_current_names(&self) -> Ring {
         let mut ring = Ring::clone(&self.ring);
         for member in &mut ring.members {
@@ -98,6 +113,22 @@ impl Membership {
         all.filter(|(_, disks)| *disks != DiskState::Fine)
     }
 
+    /// The space on a member's disk, as far as it has said.
+    fn space_of(&self, number: MemberNumber) -> Option<DiskSpace> {
+        self.others.get(&number).map_or(self.local.space, |known| known.space)
+    }
+
+    /// The space of all members that are up and have said it.
+    pub fn spaces(&self) -> BTreeMap<MemberNumber, DiskSpace> {
+        let up = self.by_age.iter().filter(|number| self.is_up(**number));
+        up.filter_map(|number| Some((*number, self.space_of(*number)?))).collect()
+    }
+
+    /// Whether a member answers, but has no room for further partitions.
+    pub fn lacks_room(&self, number: MemberNumber) -> bool {
+        self.is_up(number) && self.space_of(number).is_some_and(|space| space.room_kib == 0)
+    }
+
     /// Whether a member's disks take writes, as far as it has said.
     pub fn takes_writes(&self, number: MemberNumber) -> bool {
         if number == self.me {
@@ -118,15 +149,9 @@ impl Membership {
         };
         let peers =
             self.others.iter().filter_map(|(number, known)| Some((*number, peer(*number, known)?)));
-        let is_renamed = |member: &Member| match self.others.get(&member.number) {
-            Some(known) => known.name != member.name,
-            None => member.number == self.me && self.local.name != member.name,
-        };
-        let any_is_renamed = self.ring.members.iter().any(is_renamed);
         View {
             me: self.me,
             ring: Arc::clone(&self.ring),
-            renamed_ring: any_is_renamed.then(|| Arc::new(self.ring_with_current_names())),
             rolled_back: self.rolled_back,
             memory_rollbacks: self.memory_rollbacks,
             is_avoided: self.is_avoided(self.me),
@@ -188,7 +213,6 @@ impl Membership {
         let view = self.view();
         let shown = PublishedView {
             epoch: self.ring.epoch,
-            renamed_ring: view.renamed_ring.clone(),
             rolled_back: view.rolled_back,
             memory_rollbacks: view.memory_rollbacks,
             is_avoided: view.is_avoided,
@@ -255,7 +279,6 @@ impl Membership {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct PublishedView {
     epoch: Epoch,
-    renamed_ring: Option<Arc<Ring>>,
     rolled_back: bool,
     memory_rollbacks: u32,
     is_avoided: bool,

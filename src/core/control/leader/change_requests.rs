@@ -99,7 +99,10 @@ impl ChangeRequests {
         })?;
         check_features(ring, &settings)?;
         // The leader may know the members under other names, so the request carries their IDs.
-        let changes = by_id(core, &changes)?;
+        let mut changes = by_id(core, &changes)?;
+        if changes == [ProposedChange::Abort] && has_leave_filled_a_disk(core) {
+            changes.push(ProposedChange::Rebalance);
+        }
         // Refuse here what no leader could grant, so that the client gets a definite answer.
         check_preconditions(core, &all_changes(ring, &changes, &settings, true)?)?;
         if self.pending.len() >= MAX_PENDING {
@@ -389,6 +392,15 @@ impl ChangeRequests {
     pub(in crate::control) fn wait_for(&mut self, waits: u64, epoch: Epoch, until: Now) {
         self.forced.push((waits, epoch, until));
     }
+}
+
+/// Whether a running member is leaving, and another has no room for more. Cancelling the remaining
+/// steps would leave that disk as full as it is, so the replicas that have moved must return.
+fn has_leave_filled_a_disk(core: &Core) -> bool {
+    let Phase::Member(members) = &core.phase else { return false };
+    let all = || members.ring.members.iter();
+    all().any(|it| it.leaving && members.is_up(it.number))
+        && all().any(|it| !it.leaving && members.lacks_room(it.number))
 }
 
 /// Fails if a member that is not among those `left` still answers.

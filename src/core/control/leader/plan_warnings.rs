@@ -1,20 +1,44 @@
-//! The consequences of a change of copies or zones that a plan's figures do not show.
+//! The consequences of a change that a plan's figures do not show.
 //!
-//! Invariant: a warning depends only on the rings before and after, and names what helps. Not here:
-//! the warnings that follow from the figures (`render`).
+//! Invariant: a warning depends only on the rings before and after and on what the members have said, and
+//! names what helps. Not here: the warnings that follow from the figures (`render`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::control::ring_analysis::member_names::listed;
+use crate::control::ring_analysis::breakage::{
+    Orphans, at_rest, broken_policies, orphans, overweight, small_disks,
+};
+use crate::control::ring_analysis::member_names::{listed, name};
+use crate::control::ring_analysis::shares::{percent, slots_where};
 use crate::control::ring_analysis::zones::{short_groups, zones_without_copies};
-use crate::ring::{Member, Ring};
+use crate::ring::{Member, MemberNumber, Ring};
+use crate::units::size;
 use crate::wire::PlanWarning;
+use crate::wire::gossip::DiskSpace;
 
-/// The warnings for changes that lead from `ring` to `planned`, and in the end to `last`.
-pub(super) fn warnings(ring: &Ring, planned: &Ring, last: &Ring) -> Vec<PlanWarning> {
+/// A change that leads from `ring` to `planned`, and in the end to `last`.
+pub(super) struct Forecast<'a> {
+    pub ring: &'a Ring,
+    pub planned: &'a Ring,
+    pub last: &'a Ring,
+    pub up: &'a BTreeSet<MemberNumber>,
+    pub spaces: &'a BTreeMap<MemberNumber, DiskSpace>,
+}
+
+/// The warnings for a change, the gravest first.
+pub(super) fn warnings(forecast: &Forecast<'_>) -> Vec<PlanWarning> {
+    let Forecast { ring, planned, last, .. } = *forecast;
+    let before = at_rest(ring);
+    let after = at_rest(last);
     let changes_copies = ring.copies() != last.copies();
+    let chooses_shares = changes_copies && last.counts_by_zone();
     let if_changed = |text: Option<String>| text.filter(|_| changes_copies);
     let all = [
+        ("no-replica-left", forecast.no_replica_left()),
+        ("writes-given-up", forecast.writes_given_up()),
+        ("disk-too-small", forecast.disk_too_small(&after)),
+        ("policy-not-met", policy_not_met(&before, &after)),
+        ("overweight", overweight_members(&before, &after).filter(|_| !chooses_shares)),
         ("quorum-spans-zones", if_changed(quorum_spans_zones(last))),
         ("lost-zone-takes-writes", lost_zone_takes_writes(ring, last)),
         ("few-members", few_members(last).filter(|_| changes_copies || last.counts_by_zone())),
@@ -26,6 +50,104 @@ pub(super) fn warnings(ring: &Ring, planned: &Ring, last: &Ring) -> Vec<PlanWarn
     let warning =
         |(code, text): (&str, _)| Some(PlanWarning { code: code.to_owned(), text: text? });
     all.into_iter().filter_map(warning).collect()
+}
+
+impl Forecast<'_> {
+    /// Whether the change goes on without a member's data.
+    fn gives_up(&self, member: MemberNumber) -> bool {
+        self.last.lost.contains(&member) || self.last.member(member).is_none()
+    }
+
+    fn no_replica_left(&self) -> Option<String> {
+        let text = |Orphans { slots, members }: Orphans, effect: &str| {
+            let names = Vec::from_iter(members.iter().map(|it| name(self.ring, *it)));
+            format!(
+                "{} of the keys have no replica left, because all are on {}. {effect}",
+                percent(slots),
+                listed(&names)
+            )
+        };
+        if let Some(lost) = orphans(self.ring, |member| self.gives_up(member)) {
+            return Some(text(
+                lost,
+                "Those keys are lost, and will read as missing. A backup of one of these members can be \
+                 restored in its place only before the change, and imported after it.",
+            ));
+        }
+        let leaves = |member| self.last.member(member).is_none_or(|it| it.leaving);
+        let stranded = orphans(self.ring, |member| leaves(member) && !self.up.contains(&member))?;
+        Some(text(
+            stranded,
+            "The change waits until these members are back, or until --lost gives those keys up.",
+        ))
+    }
+
+    /// Warns of the partitions that keep a replica, but lose so many that a quorum may have been among them.
+    fn writes_given_up(&self) -> Option<String> {
+        let slots = slots_where(self.ring, |at| {
+            let lost = at.row.iter().filter(|member| self.gives_up(**member)).count();
+            lost > at.row.len() / 2 && lost < at.row.len()
+        });
+        (slots > 0).then(|| {
+            format!(
+                "{} of the keys lose a majority of their replicas. Acknowledged writes that had not \
+                 reached the others are lost.",
+                percent(slots)
+            )
+        })
+    }
+
+    fn disk_too_small(&self, after: &Ring) -> Option<String> {
+        let disks = small_disks(self.ring, after, self.spaces).into_iter().map(|disk| {
+            format!(
+                "{} (about {} to copy, room for {})",
+                name(self.ring, disk.member),
+                size(disk.needed_bytes),
+                size(disk.room_bytes)
+            )
+        });
+        let disks = Vec::from_iter(disks);
+        (!disks.is_empty()).then(|| {
+            format!(
+                "The data will not fit on the disk of {}. Rebalancing waits before a disk is full. Free \
+                 some space, or add a node first.",
+                listed(&disks)
+            )
+        })
+    }
+}
+
+fn policy_not_met(before: &Ring, after: &Ring) -> Option<String> {
+    let broken = &broken_policies(after) - &broken_policies(before);
+    let buckets = Vec::from_iter(broken.iter().map(ToString::to_string));
+    (!buckets.is_empty()).then(|| {
+        format!(
+            "Requests would be refused for {}, because some keys would have fewer replicas than the \
+             policy needs. Change it first; `ringdove bucket list` shows it.",
+            listed(&buckets)
+        )
+    })
+}
+
+fn overweight_members(before: &Ring, after: &Ring) -> Option<String> {
+    let known = BTreeSet::from_iter(overweight(before).into_iter().flat_map(|it| it.members));
+    let mut zones = overweight(after);
+    zones.retain(|zone| !zone.members.iter().all(|member| known.contains(member)));
+    let sentences = Vec::from_iter(zones.iter().map(|zone| {
+        let names = Vec::from_iter(zone.members.iter().map(|it| name(after, *it)));
+        format!(
+            "Because of the zones, {} would hold {} of all keys, instead of {} by weight.",
+            listed(&names),
+            percent(zone.slots),
+            percent(zone.slots_by_weight)
+        )
+    }));
+    (!sentences.is_empty()).then(|| {
+        format!(
+            "{} Check the names of the zones, or add members to the small ones.",
+            sentences.join(" ")
+        )
+    })
 }
 
 /// The zones that will have replicas, with their numbers.

@@ -8,13 +8,16 @@ use std::hash::Hasher;
 
 use siphasher::sip::SipHasher24;
 
-use super::plan_warnings::warnings;
+use super::plan_warnings::{Forecast, warnings};
 use crate::control::Control;
 use crate::control::core::{Core, Phase};
+use crate::control::register::forced;
+use crate::control::ring_analysis::zones::final_zone;
 use crate::pack::pack;
 use crate::ring::preview::{Link, Preview, Share, after_handover, preview_phases};
 use crate::ring::steps::{Newcomer, RingChange, SettingChange, apply_changes};
 use crate::ring::{Change, MemberNumber, NodeId, Partition, Ring};
+use crate::wire::gossip::DiskSpace;
 use crate::wire::{
     ChangePlan, ChangeSet, ClusterRequest, FailureReason, PlanInfo, PlannedLink, PlannedMember,
     ProposedChange, Request, Requirement, RingRequest,
@@ -31,8 +34,11 @@ const MAX_NEW_NODES: usize = 100;
 pub struct Draft {
     ring: Ring,
     ring_changes: Vec<RingChange>,
+    /// For the plan of a forced epoch, the members that are left.
+    left: Option<BTreeSet<NodeId>>,
     up: BTreeSet<MemberNumber>,
     may_own: BTreeSet<MemberNumber>,
+    spaces: BTreeMap<MemberNumber, DiskSpace>,
 }
 
 impl Draft {
@@ -40,7 +46,12 @@ impl Draft {
     pub fn work_out(&self) -> Result<ChangePlan, FailureReason> {
         let ring = &self.ring;
         let may_own = |number| ring.member(number).is_none() || self.may_own.contains(&number);
-        let planned = apply_changes(ring, &self.ring_changes, may_own)?;
+        let planned = match &self.left {
+            Some(left) => forced(ring, left).map_err(|why| {
+                RingRequest::Force.refused(why.to_string(), "run `ringdove members`")
+            })?,
+            None => apply_changes(ring, &self.ring_changes, may_own)?,
+        };
         let second = after_handover(&planned, may_own)?;
         let last = second.as_ref().unwrap_or(&planned);
         let is_up = |number| self.up.contains(&number);
@@ -49,7 +60,13 @@ impl Draft {
             info: shown(ring, last, &preview, is_up),
             copies_before: ring.copies(),
             copies_after: last.copies(),
-            warnings: warnings(ring, &planned, last),
+            warnings: warnings(&Forecast {
+                ring,
+                planned: &planned,
+                last,
+                up: &self.up,
+                spaces: &self.spaces,
+            }),
         })
     }
 }
@@ -62,19 +79,40 @@ impl Control {
 
     /// Collects the inputs for the plan of these changes, without working it out.
     pub fn draft(&self, set: &ChangeSet) -> Result<Draft, FailureReason> {
-        let Phase::Member(members) = &self.core.phase else {
-            return Err(RingRequest::Plan.refused("there is no ring yet", "run `ringdove status`"));
+        let no_ring = || RingRequest::Plan.refused("there is no ring yet", "run `ringdove status`");
+        let members = match &self.core.phase {
+            Phase::Member(members) => Some(members),
+            Phase::New | Phase::Booting | Phase::Founding(_) | Phase::Left(_) => None,
         };
-        let ring = members.ring_with_current_names();
-        let settings = set.settings();
-        check_features(&ring, &settings)?;
-        let ring_changes = all_changes(&ring, &set.changes, &settings, false)?;
-        check_preconditions(&self.core, &ring_changes)?;
+        // A restored node has no ring, but can force the one after that which it remembers.
+        let remembered = || self.succession.base(&self.core).filter(|_| set.forced.is_some());
+        let ring = members.map(|it| it.ring_with_current_names()).or_else(|| remembered().cloned());
+        let ring = ring.ok_or_else(no_ring)?;
+        let mut draft = Draft {
+            ring_changes: Vec::new(),
+            left: None,
+            up: BTreeSet::new(),
+            may_own: BTreeSet::new(),
+            spaces: members.map(|it| it.spaces()).unwrap_or_default(),
+            ring,
+        };
+        let ring = &draft.ring;
         let numbers = || ring.members.iter().map(|member| member.number);
-        let up = numbers().filter(|number| members.is_up(*number)).collect();
-        let may_own =
-            numbers().filter(|number| members.may_own(*number, self.core.me.now)).collect();
-        Ok(Draft { ring, ring_changes, up, may_own })
+        if let Some(names) = &set.forced {
+            draft.up = names.iter().map(|name| find(ring, name)).collect::<Result<_, _>>()?;
+            draft.may_own = draft.up.clone();
+            let left = ring.members.iter().filter(|member| draft.up.contains(&member.number));
+            draft.left = Some(left.map(|member| member.id).collect());
+        } else if let Some(members) = members {
+            let settings = set.settings();
+            check_features(ring, &settings)?;
+            draft.ring_changes = all_changes(ring, &set.changes, &settings, false)?;
+            check_preconditions(&self.core, &draft.ring_changes)?;
+            draft.up = numbers().filter(|number| members.is_up(*number)).collect();
+            draft.may_own =
+                numbers().filter(|number| members.may_own(*number, self.core.me.now)).collect();
+        }
+        Ok(draft)
     }
 }
 
@@ -251,6 +289,13 @@ fn ring_changes(
                     ));
                 }
                 ring_changes.push(RingChange::Replace { old, new });
+                // A member that was started without a zone takes that of the one that it replaces.
+                let zone_of = |number| ring.member(number).map(|it| final_zone(ring, it));
+                if let (Some(zone), Some("")) = (zone_of(old), zone_of(new))
+                    && !zone.is_empty()
+                {
+                    ring_changes.push(RingChange::Zone(new, zone.to_owned()));
+                }
                 ring_changes.extend(lost.then_some(RingChange::Lost(old)));
             }
             ProposedChange::Weight { member, weight } => {

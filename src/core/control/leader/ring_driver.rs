@@ -24,7 +24,7 @@ use crate::control::register::{Output, quorum};
 use crate::control::ring_analysis::zones::final_zone;
 use crate::ring::steps::{
     self, Limits, Newcomer, Progress, Refused, Report, RingChange, advance, advance_preparation,
-    apply_changes, plan_around, record_restores,
+    apply_changes, plan_around, record_restores, rename,
 };
 use crate::ring::{MemberNumber, Ring};
 use crate::wire::control::ControlMessage;
@@ -133,7 +133,7 @@ impl RingDriver {
     /// 4. Partitions that were meant for a missing member get other goals.
     /// 5. Partitions take the steps that members have reported ready, and leaving members with
     ///    nothing left are removed.
-    /// 6. Actor IDs are retired.
+    /// 6. Members get their new names, or actor IDs are retired.
     fn next_ring(
         &self,
         core: &Core,
@@ -176,6 +176,7 @@ impl RingDriver {
                 progress.miss(*number);
             }
         }
+        members.read_only().for_each(|(number, _)| progress.note_read_only(number));
         let next = plan_around(ring, |number| progress.misses(number), may_own);
         let copies = self.pacing.copies(ring.partitions.len());
         let steps = |departures| advance(ring, &progress, up, Limits { copies, departures });
@@ -185,6 +186,7 @@ impl RingDriver {
         let leaving = ring.members.iter().filter(|member| member.leaving && up(member.number));
         let departures = (1..=leaving.count()).rev();
         let next = next.or_else(|| departures.map_while(steps).find(decides).or_else(|| steps(0)));
+        let next = next.or_else(|| rename(ring, members.renamed()));
         match (next.or_else(|| actor_gc.next_ring(ring)), joined) {
             // A node that cannot join holds up no other change.
             (None, Some(Err(why))) => Err(why),
@@ -326,7 +328,7 @@ fn join_batch_end(core: &Core, ring: &Ring) -> Option<Now> {
 }
 
 /// The ring change that admits a ready node. `None` while the member that it would replace is still
-/// up.
+/// up, or may only be restarting.
 fn join_change(
     core: &Core,
     ring: &Ring,
@@ -336,14 +338,12 @@ fn join_change(
     let mut new = newcomer(card);
     match core.replaced_by(ring, card) {
         None => Some(RingChange::Admit(new)),
-        Some(old) if up(old) => None,
+        Some(old) if up(old) || core.waits_for_namesake(card) => None,
         Some(old) => {
-            // A zone that was given with `apply zone` is only in the ring. Without it the node
-            // would hold no data, and its zone would lose a replica.
-            if let Some(member) =
-                ring.member(old).filter(|_| ring.counts_by_zone() && new.zone.is_empty())
-            {
-                final_zone(ring, member).clone_into(&mut new.zone);
+            // As after a restart, the ring's zone counts, because `apply zone` changes only that.
+            let zone = ring.member(old).map(|member| final_zone(ring, member));
+            if let Some(zone) = zone.filter(|zone| !zone.is_empty()) {
+                zone.clone_into(&mut new.zone);
             }
             Some(RingChange::Succeed { old, new })
         }

@@ -48,6 +48,8 @@ pub(super) struct LocalNode {
     pub keys: u64,
     /// Whether an operator has this node delay the switch to a newer protocol.
     pub holds_protocol: bool,
+    /// Whether this node, if it is new, replaces the member of its name at any address.
+    pub replaces_by_name: bool,
     /// Multiplies the deadlines at which this node gives up.
     pub timeout_factor: TimeoutFactor,
     /// Whether this node's Redis front is turned off.
@@ -136,6 +138,7 @@ impl LocalNode {
             protocols: self.protocols(),
             cluster_name: self.cluster_name().to_owned(),
             expect: self.config.expect.map(|nodes| Expectation { nodes, seeds: self.seeds.hash }),
+            replaces_by_name: self.replaces_by_name && !is_member,
             ..Hello::anonymous(self.card(), at)
         }
     }

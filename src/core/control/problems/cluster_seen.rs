@@ -58,7 +58,7 @@ impl ClusterSeen {
     }
 
     /// How to move this cluster's keys and nodes into the cluster `kept`.
-    pub(super) fn merge_into(&self, kept: &ClusterSeen) -> String {
+    pub fn merge_into(&self, kept: &ClusterSeen) -> String {
         let addr = self.addr;
         let (from, to) = (shell::addr(addr), shell::addr(kept.addr));
         // A new node is admitted only if it has the cluster's name.

@@ -60,6 +60,8 @@ pub(in crate::control) enum Problem {
     HalfOpenElsewhere { names: Vec<String> },
     /// An old secret is accepted beside the newest, which the lagging members lack.
     TwoSecrets { lagging: Vec<String> },
+    /// These members have several secrets as this node has, but another one as their newest.
+    SecretOrder { names: Vec<String> },
     /// These members still accept an old secret, but this node does not.
     TwoSecretsElsewhere { names: Vec<String> },
 
@@ -81,6 +83,8 @@ pub(in crate::control) enum Problem {
         theirs: String,
         ours: String,
         is_member: bool,
+        /// How to merge the two clusters, if the node is in one that may have been meant as this one.
+        merge: Option<String>,
     },
     /// A node of another cluster sends heartbeats to this one.
     ForeignHeartbeats { from: SocketAddr },
@@ -88,8 +92,8 @@ pub(in crate::control) enum Problem {
     CopyOfMe { at: SocketAddr },
     /// Another process runs with the node ID of a member.
     CopyOfMember { name: String, from: SocketAddr },
-    /// A node that is not a member sends heartbeats.
-    NotAMember { from: SocketAddr },
+    /// A node that is not a member sends heartbeats. It is given as far as it is known.
+    NotAMember { node: String },
 
     /// The switch to this release's protocol waits for these members. `off` lists the features that
     /// are off until then.
@@ -162,6 +166,14 @@ pub(in crate::control) enum Problem {
     Staged { name: String },
     /// A member has less than its share.
     LittleData { name: String },
+    /// Zones give these members this share of all keys, and their weights only the other one.
+    Overweight { names: Vec<String>, zone: String, share: String, by_weight: String },
+    /// A member has room for less than it has yet to copy.
+    DiskTooSmall { name: String, needed_bytes: u64, room_bytes: u64 },
+    /// This share of the keys was only on members that are lost.
+    NoReplicaLeft { share: String, names: Vec<String> },
+    /// The policies of these buckets need more replicas than some partitions have.
+    PolicyNotMet { buckets: Vec<String> },
 
     /// A leaving member must stay, because too few would answer without it.
     LeavingNeeded { name: String, back: RecoveryAdvice },
@@ -262,7 +274,9 @@ impl Problem {
             Problem::HistoryNotPruned { .. } => "history-not-pruned",
             Problem::Open { .. } => "no-secret",
             Problem::HalfOpen { .. } | Problem::HalfOpenElsewhere { .. } => "plain-accepted",
-            Problem::TwoSecrets { .. } | Problem::TwoSecretsElsewhere { .. } => "two-secrets",
+            Problem::TwoSecrets { .. }
+            | Problem::SecretOrder { .. }
+            | Problem::TwoSecretsElsewhere { .. } => "two-secrets",
             Problem::Loopback { .. } => "loopback-address",
             Problem::SharedAddress { .. } => "shared-address",
             Problem::UnusableAddress { .. } => "unusable-address",
@@ -306,6 +320,10 @@ impl Problem {
             Problem::SameName { .. } => "same-name",
             Problem::Staged { .. } => "staged",
             Problem::LittleData { .. } => "little-data",
+            Problem::Overweight { .. } => "overweight",
+            Problem::DiskTooSmall { .. } => "disk-too-small",
+            Problem::NoReplicaLeft { .. } => "no-replica-left",
+            Problem::PolicyNotMet { .. } => "policy-not-met",
             Problem::LeavingNeeded { .. } => "leaving-needed",
             Problem::LeavingWithHints { .. } => "leaving-with-hints",
             Problem::LeftWhileDown { .. } => "left-while-down",
@@ -361,10 +379,14 @@ impl Problem {
             | Problem::SameName { .. }
             | Problem::Staged { .. }
             | Problem::LittleData { .. }
+            | Problem::Overweight { .. }
+            | Problem::DiskTooSmall { .. }
+            | Problem::PolicyNotMet { .. }
             | Problem::Open { .. }
             | Problem::HalfOpen { .. }
             | Problem::HalfOpenElsewhere { .. }
             | Problem::TwoSecrets { .. }
+            | Problem::SecretOrder { .. }
             | Problem::TwoSecretsElsewhere { .. }
             | Problem::OnlyCopy { .. }
             | Problem::FewMembers { .. }
@@ -408,6 +430,7 @@ impl Problem {
             | Problem::CatchingUp { .. }
             | Problem::LeavingNeeded { .. }
             | Problem::RetiredActors { .. }
+            | Problem::NoReplicaLeft { .. }
             | Problem::FewReplicas { .. }
             | Problem::FewWritable { .. } => Severity::Bad,
         }
@@ -439,7 +462,7 @@ impl Problem {
         }
     }
 
-    /// Whether partitions cannot go on rebalancing until members are back, or are given up.
+    /// Whether partitions cannot go on rebalancing until members are back or have room, or are given up.
     pub(in crate::control) fn blocks_rebalancing(&self) -> bool {
         matches!(self, Problem::Partitions { stall, .. } if stall.severity() == Severity::Bad)
     }
@@ -485,6 +508,8 @@ pub(in crate::control) enum Stall {
     },
     /// A step needs members that are down. Their zones are named if copies are counted by zone.
     Blocked { zones: Vec<String>, down: Vec<String>, back: RecoveryAdvice },
+    /// The new replica leaves the rest of its disk to clients.
+    NoRoom(String),
     /// Rebalancing is paused.
     Paused,
     /// Extra copies are kept for members that are down.
@@ -507,6 +532,7 @@ impl Stall {
             Stall::NewcomerDown { .. } | Stall::ReplicasDown { .. } | Stall::Blocked { .. } => {
                 "rebalancing-stuck"
             }
+            Stall::NoRoom(_) => "no-room",
             Stall::Paused => "paused",
             Stall::KeptFor { .. } | Stall::Deletes { .. } => "old-copies",
             Stall::Copies(_) | Stall::CatchesUp(_) | Stall::Collects | Stall::Turn => "rebalancing",
@@ -515,9 +541,10 @@ impl Stall {
 
     fn severity(&self) -> Severity {
         match self {
-            Stall::NewcomerDown { .. } | Stall::ReplicasDown { .. } | Stall::Blocked { .. } => {
-                Severity::Bad
-            }
+            Stall::NewcomerDown { .. }
+            | Stall::ReplicasDown { .. }
+            | Stall::Blocked { .. }
+            | Stall::NoRoom(_) => Severity::Bad,
             _ => Severity::Waits,
         }
     }

@@ -148,6 +148,7 @@ impl Problem {
                 .or_else(|| super::network_messages::words(self))
                 .or_else(|| super::stall_messages::words(self))
                 .or_else(|| super::zone_messages::words(self))
+                .or_else(|| super::breakage::words(self))
             {
                 Some([fact, effect, remedy]) => Words { fact, effect, remedy },
                 None => self.words_on_nodes(),
@@ -186,6 +187,12 @@ impl Problem {
                 Words::fact(format!("{} {} the newest secret yet.", lagging.join(", "), lack(lagging)))
                     .remedy("Put its line on top of the file on those nodes. They read it within seconds.")
             }
+            Problem::SecretOrder { names } => Words::fact(format!(
+                "The secret files of this node and of {} have different secrets on top.",
+                listed(names)
+            ))
+            .effect("Each side takes its own for the newest.")
+            .remedy("Give all nodes the same file, with the newest secret in its first line."),
             Problem::TwoSecretsElsewhere { names } => Words::fact(format!(
                 "{} still {} an old secret and its tokens.",
                 names.join(", "),
@@ -210,8 +217,8 @@ impl Problem {
                     .effect("It runs on a copy of the data directory, and is ignored.")
                     .remedy("Restart the second process: it rejoins with a new node ID.")
             }
-            Problem::NotAMember { from } => {
-                Words::fact(format!("The node at {from} is not a member, but sends heartbeats. It is ignored."))
+            Problem::NotAMember { node } => {
+                Words::fact(format!("{node} is not a member, but sends heartbeats. It is ignored."))
                     .remedy("If it was removed, stop it, or start it with --restored to rejoin.")
             }
             _ => self.words_on_members(),
@@ -516,6 +523,11 @@ fn stalled(partitions: &str, one: bool, stall: &Stall) -> Words {
                 ))
                 .remedy(back.words())
         }
+        Stall::NoRoom(name) => Words::fact(format!(
+            "{partitions} cannot finish rebalancing: the disk of {name} has no room for more."
+        ))
+        .effect("The space that is left is kept for clients' writes.")
+        .remedy("Free some space there, or add a node. To cancel the change: `ringdove abort`."),
         Stall::Paused => Words::fact(format!(
             "{partitions} {} because rebalancing is paused.",
             verb("waits", "wait")

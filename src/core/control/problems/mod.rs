@@ -2,7 +2,7 @@
 //!
 //! `status` shows the most severe problems, `doctor` shows all, and `members` shows those that a
 //! member's two-letter state leaves out. They are detected in `find_problems`, with `partitions`,
-//! `leaving` and `zones` for ring changes. Their texts are in `messages`, `member_messages`,
+//! `leaving`, `zones` and `breakage` for ring changes. Their texts are in `messages`, `member_messages`,
 //! `network_messages` and `zone_messages`.
 //!
 //! To add a kind of problem, add a variant with its code and severity to `kinds`, its text, and a
@@ -10,6 +10,7 @@
 //!
 //! Invariant: finding problems changes nothing and asks no other node.
 
+mod breakage;
 mod cluster_seen;
 mod diagnosis;
 mod kinds;

@@ -35,7 +35,7 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
                 remedy,
             ]
         }
-        Problem::OtherClusterName { name, addr, theirs, ours, is_member } => [
+        Problem::OtherClusterName { name, addr, theirs, ours, is_member, merge } => [
             format!(
                 "{name} ({addr}) has {}, and this node has {}.",
                 cluster_name(theirs),
@@ -46,9 +46,10 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
                 false => "It calls this node, and is kept out.",
             }
             .to_owned(),
-            match is_member {
-                true => "Restart the members one by one with the same --cluster.",
-                false => "Correct its seeds, or start both with the same --cluster.",
+            match (is_member, merge) {
+                (true, _) => "Restart the members one by one with the same --cluster.",
+                (false, Some(merge)) => merge,
+                (false, None) => "Correct its seeds, or start both with the same --cluster.",
             }
             .to_owned(),
         ],
@@ -56,9 +57,10 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
             let fault = match why {
                 JoinRefusal::Loopback => "is a loopback address",
                 JoinRefusal::Taken => "belongs to a member that is up",
-                JoinRefusal::Unreachable | JoinRefusal::ClusterName | JoinRefusal::Other => {
-                    "does not lead to it from here"
-                }
+                JoinRefusal::Unreachable
+                | JoinRefusal::ClusterName
+                | JoinRefusal::Namesake
+                | JoinRefusal::Other => "does not lead to it from here",
             };
             let (state, effect) = match is_member {
                 true => ("is running", "It counts as down."),

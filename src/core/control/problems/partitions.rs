@@ -26,6 +26,8 @@ enum Wait {
     Blocked(Vec<MemberNumber>),
     /// Every new replica is down.
     AllNewDown(Vec<MemberNumber>),
+    /// The new replica has no room for more.
+    NoRoom(MemberNumber),
     /// Rebalancing is paused.
     Paused,
     /// Extra copies are kept until these members, which are down, have caught up.
@@ -80,6 +82,7 @@ impl Diagnosis<'_> {
                 let back = self.recovery_advice(down, true);
                 (Stall::Blocked { zones, down: names(down), back }, down.clone())
             }
+            Wait::NoRoom(newcomer) => (Stall::NoRoom(self.name(*newcomer)), vec![*newcomer]),
             Wait::Paused => (Stall::Paused, Vec::new()),
             Wait::KeptFor(down) => {
                 let back = self.catch_up_advice(down);
@@ -159,6 +162,8 @@ impl Diagnosis<'_> {
                 few
             } else if self.ring.paused {
                 Wait::Paused
+            } else if self.members.lacks_room(*incoming) {
+                Wait::NoRoom(*incoming)
             } else {
                 Wait::Copies(*incoming)
             }),

@@ -9,7 +9,8 @@ use std::time::Duration;
 use crate::control::core::{Core, Phase};
 use crate::control::event::Now;
 use crate::control::register::{highest, quorum};
-use crate::ring::{Epoch, Member, NodeId, Ring, is_name};
+use crate::control::ring_analysis::shares::slots_where;
+use crate::ring::{Epoch, Member, NodeId, Ring, SLOTS, is_name};
 use crate::rules::{Rule, holds};
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, NodeHistory};
 
@@ -55,6 +56,15 @@ pub(super) struct Successors {
     pub(in crate::control) earlier: BTreeMap<NodeId, NodeId>,
     /// Members without a node that can stand in for them.
     pub(super) missing: Vec<NodeId>,
+}
+
+/// A rollback that would reach only a part of the keys.
+#[derive(Debug)]
+pub(super) struct Mixture {
+    /// The members that joined after the backups, and still have their data.
+    pub(super) later: Vec<NodeId>,
+    /// How many slots have only restored replicas. All others would catch up with the present.
+    pub(super) slots: u32,
 }
 
 /// The key that orders the rings that nodes remember: the newest ring has the largest.
@@ -156,6 +166,23 @@ impl RecentNodes {
             && has_all
             && keeps
             && next.members.iter().all(is_sure)
+    }
+
+    /// What would come of a ring after `base`, if members that have no backup keep a part of the keys
+    /// from going back.
+    pub(super) fn mixture(&self, core: &Core, base: &Ring) -> Option<Mixture> {
+        let backup_epoch = |member: &Member| {
+            let mut successors = self.present(core).filter(|it| it.1.ids.contains(&member.id));
+            successors.find_map(|(_, past, _)| past.backup_epoch)
+        };
+        let backups = base.members.iter().filter_map(|it| Some((it.number, backup_epoch(it)?)));
+        let backups = BTreeMap::from_iter(backups);
+        let newest = *backups.values().max()?;
+        let is_later = |it: &&Member| it.since > newest && !backups.contains_key(&it.number);
+        let later = Vec::from_iter(base.members.iter().filter(is_later).map(|it| it.id));
+        let slots = slots_where(base, |at| at.row.iter().all(|it| backups.contains_key(it)));
+        let is_mixed = !later.is_empty() && (1..u32::from(SLOTS)).contains(&slots);
+        is_mixed.then_some(Mixture { later, slots })
     }
 
     /// Matches the nodes that are present to the members of `base`.

@@ -10,8 +10,9 @@
 //! ones, give up their IDs too and take part.
 //!
 //! If a member is missing, or a node was restored without its restore-detection file, all wait for
-//! an operator to run `force-epoch`. That is allowed at any time, and the nodes that are present
-//! then found the ring.
+//! an operator to run `force-epoch`. So they do if only a part of the keys would go back, because
+//! members have joined since the backups. That command is allowed at any time, and the nodes that
+//! are present then found the ring.
 //!
 //! A successor does none of this while its predecessor may still run (`predecessor`).
 //!
@@ -38,6 +39,7 @@ use crate::control::leader::leadership::Leadership;
 use crate::control::problems::Problem;
 use crate::control::register::{Founders, Output, Register, quorum, refound};
 use crate::control::ring_analysis::member_names;
+use crate::control::ring_analysis::shares::percent;
 use crate::ring::{Epoch, Member, NodeId, Ring};
 use crate::rules::{Rule, holds};
 use crate::shell;
@@ -84,6 +86,11 @@ impl Succession {
         }
     }
 
+    /// The ring from which a restored node would found the next one.
+    pub(in crate::control) fn base<'a>(&self, core: &'a Core) -> Option<&'a Ring> {
+        self.recent.base(core).filter(|_| core.is_successor())
+    }
+
     /// Whether this node stays out of its cluster because its predecessor may still run.
     fn is_held(&self) -> bool {
         matches!(self.predecessor.clearance, Clearance::Held(_))
@@ -115,6 +122,7 @@ impl Succession {
                 calls_for_founding: calls,
                 vote,
                 original: false,
+                backup_epoch: None,
             });
         }
         // A node that is held back hides its earlier IDs, so that no member acts on them.
@@ -151,6 +159,7 @@ impl Succession {
             calls_for_founding: calls,
             vote,
             original,
+            backup_epoch: former.backup_epoch,
         })
     }
 
@@ -212,7 +221,7 @@ impl Succession {
         // a newer ring.
         let all = missing.is_empty()
             || !holds(Rule::AllFound) && quorum(base, |id| founders.contains_key(&id));
-        (all && sure && !decides).then_some(founders)
+        (all && sure && !decides && self.recent.mixture(core, base).is_none()).then_some(founders)
     }
 
     /// Founds the next ring with other successors, or asks to be admitted. For a successor that has
@@ -547,13 +556,30 @@ impl Succession {
             member
                 .map_or_else(String::new, |member| member_names::command_name(base, member.number))
         };
-        let left = Vec::from_iter(founders.keys().map(called)).join(",");
-        let command = format!(
-            "`ringdove force-epoch --endpoint {} --left {left} --others-are-gone`",
-            shell::addr(
-                self.member_to_force(core, base).map_or(core.me.config.advertise, |card| card.addr)
+        let force = |addr: SocketAddr, left: Vec<String>| {
+            let addr = shell::addr(addr);
+            format!(
+                "`ringdove force-epoch --endpoint {addr} --left {} --others-are-gone`",
+                left.join(",")
             )
-        );
+        };
+        let own = core.me.config.advertise;
+        let addr = self.member_to_force(core, base).map_or(own, |card| card.addr);
+        let command = force(addr, founders.keys().map(called).collect());
+        if let Some(mixture) = self.recent.mixture(core, base).filter(|_| missing.is_empty()) {
+            let later = Vec::from_iter(mixture.later.iter().map(called)).join(", ");
+            let restored = founders.keys().filter(|id| !mixture.later.contains(id));
+            let what = format!(
+                "{begins}; {later} joined after the backups, so only {} of the keys would go back",
+                percent(mixture.slots)
+            );
+            let next = format!(
+                "For a whole rollback, stop {later}, run {}, and start them empty. To accept the mixture, \
+                 run {command}.",
+                force(own, restored.map(called).collect())
+            );
+            return Some((what, next));
+        }
         if missing.is_empty() {
             let unsure = founders.values().any(|id| {
                 self.recent.present(core).any(|(other, past, _)| other == *id && !past.is_complete)

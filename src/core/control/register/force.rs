@@ -48,11 +48,8 @@ impl Register {
         if !known || !left.contains(&self.me) || ring.member_by_id(self.me).is_none() {
             return Err(ForceError::NotLeft);
         }
-        let epoch = ring.epoch.0.checked_add(FORCED_EPOCH_JUMP).ok_or(ForceError::TooOften)?;
-        let lineage = ring.lineage.checked_add(1).ok_or(ForceError::TooOften)?;
-        let mut next = restricted_to(&ring, left, Epoch(epoch), lineage);
-        // Every member left gets partitions, whether it answers just now or not.
-        set_goals(&mut next, |_| true);
+        let next = forced(&ring, left)?;
+        let epoch = next.epoch;
         let sentence = format!(
             "an operator forced epoch {epoch} with {} of {} members; the others are out",
             next.members.len(),
@@ -65,8 +62,21 @@ impl Register {
         for id in left.iter().filter(|id| **id != self.me) {
             out.push(Output::Tell(*id, ControlMessage::Ring(Box::new(next.clone()))));
         }
-        Ok(Epoch(epoch))
+        Ok(epoch)
     }
+}
+
+/// The ring that is forced after this one, with only the members that are `left`.
+pub(in crate::control) fn forced(ring: &Ring, left: &BTreeSet<NodeId>) -> Result<Ring, ForceError> {
+    if left.is_empty() {
+        return Err(ForceError::NotLeft);
+    }
+    let epoch = ring.epoch.0.checked_add(FORCED_EPOCH_JUMP).ok_or(ForceError::TooOften)?;
+    let lineage = ring.lineage.checked_add(1).ok_or(ForceError::TooOften)?;
+    let mut next = restricted_to(ring, left, Epoch(epoch), lineage);
+    // Every member left gets partitions, whether it answers just now or not.
+    set_goals(&mut next, |_| true);
+    Ok(next)
 }
 
 /// The ring restricted to the members that are `left`. A partition keeps its replicas among them.

@@ -41,6 +41,7 @@ use serde::{Deserialize, Serialize};
 
 pub use follows::{follows, highest, successor};
 pub use force::ForceError;
+pub(super) use force::forced;
 pub use proposer::NotProposed;
 pub use quorum::quorum;
 pub use refound::{Founders, refound};

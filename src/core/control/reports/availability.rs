@@ -24,6 +24,8 @@ pub(super) struct Availability {
     pub stalled: u32,
     /// Whether the lanes to some member carry nothing. It then counts as not answering.
     pub has_stalled_lanes: bool,
+    /// Whether a member does not answer that could come back.
+    pub awaits_member: bool,
     /// Whether a member has no memory for new keys.
     pub keys_full: bool,
     /// How many partitions have fewer replicas than they should, in all or in some zone.
@@ -66,6 +68,7 @@ impl Availability {
             unable: members.read_only().count() as u32,
             stalled: members.by_age.iter().filter(|it| is_unreliable(**it)).count() as u32,
             has_stalled_lanes: members.by_age.iter().any(|it| members.has_stalled_lane(*it)),
+            awaits_member: members.by_age.iter().any(|it| !is_up(it) && !ring.never_answers(*it)),
             keys_full: recovering.values().any(|it| it.full_key_memory.is_some()),
             short: 0,
             wanted: (!ring.counts_by_zone()).then(|| ring.wanted()),
@@ -162,6 +165,10 @@ impl Availability {
             Availability { unavailable: 0, degraded, stalled: 1.., .. } => format!(
                 "Degraded: {degraded} of {all} partitions miss a replica, and not all others store writes in time."
             ),
+            Availability { unavailable: 0, degraded, awaits_member: false, .. } => format!(
+                "Degraded: {degraded} of {all} partitions miss a replica. Every key can be read and written; lost data is \
+                 being copied again."
+            ),
             Availability { unavailable: 0, degraded, .. } => format!(
                 "Degraded: {degraded} of {all} partitions miss a replica. Every key can be read and written; down nodes will \
                  catch up."
@@ -204,7 +211,7 @@ impl Availability {
             (0, ..) if self.stalled > 0 || self.has_stalled_lanes => {
                 "Tolerates no more failures at quorum while replicas are stalled.".to_owned()
             }
-            (0, ..) if self.degraded > 0 => {
+            (0, ..) if self.degraded > 0 && self.awaits_member => {
                 "Tolerates no more failures at quorum. Start or reconnect the members that are down.".to_owned()
             }
             (0, ..) if self.unable > 0 => {

@@ -64,7 +64,9 @@ pub(super) fn outlook(core: &Core, members: &Membership) -> Option<String> {
     let left: u64 = copies(core).map(|(_, it)| it.left()).sum();
     let percent = (100 * u128::from(copied)).checked_div((copied + left).into())?;
     let bytes = format!("{} of {} ({percent} %)", size(copied), size(copied + left));
-    if copies(core).any(|(_, it)| it.stuck.is_some()) {
+    let mut receivers = members.ring.partitions.iter().filter_map(|at| at.incoming());
+    if copies(core).any(|(_, it)| it.stuck.is_some()) || receivers.any(|it| members.lacks_room(it))
+    {
         return Some(format!("stuck at {bytes}; `ringdove doctor` says why"));
     }
     let Some(pace) = pace(core, members) else { return Some(format!("{bytes}, no estimate yet")) };

@@ -190,6 +190,7 @@ impl Control {
         found.extend(ring.away.iter().map(|away| diagnosis.left_away(away)));
         found.extend(self.actor_gc.problem(&self.core, &diagnosis));
         found.extend(diagnosis.placement());
+        found.extend(diagnosis.breakage());
         found.extend(diagnosis.few_replicas());
         found.extend(diagnosis.history());
         let few = Availability::of(members, &self.core.recovering).unwritable;
@@ -320,7 +321,9 @@ impl Control {
         let is_told = !self.foreign_nodes.problems(&self.core).is_empty();
         let foreign = last(Ignored::Foreign).filter(|_| !is_told);
         let foreign = foreign.map(|from| Problem::ForeignHeartbeats { from });
-        let stranger = last(Ignored::Stranger).map(|from| Problem::NotAMember { from });
+        let stranger = last(Ignored::Stranger)
+            .filter(|_| !self.core.ignored.was_stranger_admitted(&members.ring))
+            .map(|from| Problem::NotAMember { node: self.core.ignored.stranger_at(from) });
         let addr = members.local.addr;
         // If this node was there first, and the other does not answer there, the other is at fault.
         let is_suspect = !members.has_first_address(members.me);

@@ -1,4 +1,4 @@
-//! Lists the members for the fronts that direct clients to other nodes.
+//! Tells which nodes clients should be directed to: the members for the fronts, and this node for its probe.
 
 use std::cell::LazyCell;
 use std::time::Duration;
@@ -6,7 +6,8 @@ use std::time::Duration;
 use crate::control::Control;
 use crate::control::core::Phase;
 use crate::control::gossip::Membership;
-use crate::ring::{MemberNumber, Ring, Roster, RosterEntry};
+use crate::control::ring_analysis::member_names::counted;
+use crate::ring::{MemberNumber, Ring, Roster, RosterEntry, View};
 use crate::wire::PROTOCOL_REDIS_DISCOVERY;
 
 /// For how long a node still counts as full after it last was. A node at its limit has room
@@ -42,6 +43,27 @@ impl Control {
     /// Whether this node was a member, and the ring no longer names it.
     pub fn has_left(&self) -> bool {
         matches!(self.core.phase, Phase::Left(_))
+    }
+
+    /// Why the next node must not be stopped yet, if this one is taking the place of a lost member in
+    /// this view.
+    pub fn unfinished_replacement(&self, view: &View) -> Option<String> {
+        let earlier_ids = self.core.me.state.former.as_ref().map_or(&[][..], |it| &it.ids);
+        let old = view.predecessor(earlier_ids)?;
+        if !old.leaving {
+            let new = self.id();
+            return Some(format!(
+                "this node has joined beside an earlier member {}, which is down; unless that will \
+                 return, run `ringdove apply replace {} {new}`",
+                old.name, old.id
+            ));
+        }
+        let partitions = view.ring.partitions.iter().filter(|at| at.relies_on(old.number));
+        let paused = if view.ring.paused { "; rebalancing is paused" } else { "" };
+        Some(format!(
+            "this node replaces a lost member, and {} a replica{paused}",
+            counted(partitions.count() as u64, "partition still lacks", "partitions still lack")
+        ))
     }
 
     /// The ring and the state of its members; `None` while this node is not a member.

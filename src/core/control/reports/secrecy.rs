@@ -30,8 +30,11 @@ fn here(core: &Core, members: Option<&Membership>) -> Option<Found> {
     };
     let lagging: Vec<MemberNumber> = members.others.keys().copied().filter(lags).collect();
     let names = lagging.iter().map(|number| members.name_of(*number)).collect();
+    // A member with several secrets may have this node's newest one, in a later line.
+    let has_several = |number: &MemberNumber| members.others[number].older_secrets;
     let problem = match secrecy.plain {
         true => Problem::HalfOpen { lagging: names },
+        false if lagging.iter().any(has_several) => Problem::SecretOrder { names },
         false => Problem::TwoSecrets { lagging: names },
     };
     Some(problem.of(if lagging.is_empty() { Subject::Node } else { Subject::Members(lagging) }))
@@ -41,7 +44,10 @@ fn here(core: &Core, members: Option<&Membership>) -> Option<Found> {
 fn elsewhere(core: &Core, members: &Membership) -> Vec<Found> {
     let Some(secrecy) = core.secrecy else { return Vec::new() };
     let report = |accepts: &dyn Fn(&RemoteMember) -> bool, problem: fn(Vec<String>) -> Problem| {
-        let found = members.others.iter().filter(|(_, known)| known.up && accepts(known));
+        // A member that is down comes back with the file that it had, unless it has been replaced.
+        let found = members.others.iter();
+        let found =
+            found.filter(|(number, known)| accepts(known) && !members.ring.never_answers(**number));
         let numbers: Vec<MemberNumber> = found.map(|(number, _)| *number).collect();
         let names = numbers.iter().map(|number| members.name_of(*number)).collect();
         (!numbers.is_empty()).then(|| problem(names).of(Subject::Members(numbers)))

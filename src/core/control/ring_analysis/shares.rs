@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::ring::{Member, MemberNumber, Partition, Ring};
+use crate::ring::{Member, MemberNumber, Partition, Ring, SLOTS};
 
 /// A member with less than this fraction of its share is a problem. The planner comes much closer.
 const MIN_SHARE_FRACTION: f64 = 0.9;
@@ -34,4 +34,15 @@ pub(in crate::control) fn is_staged(ring: &Ring, member: &Member) -> bool {
 /// were assigned, or a change was cancelled.
 pub(in crate::control) fn has_little(slots: f64, fair: f64) -> bool {
     slots < MIN_SHARE_FRACTION * fair
+}
+
+/// The number of slots in the partitions that meet a condition.
+pub(in crate::control) fn slots_where(ring: &Ring, meets: impl Fn(&Partition) -> bool) -> u32 {
+    let partitions = ring.partitions.iter().enumerate().filter(|(_, at)| meets(at));
+    partitions.map(|(index, _)| ring.slots_of(index).count() as u32).sum()
+}
+
+/// These slots as a share of all keys, such as `12.5 %`. It is rounded up, so that a few are not none.
+pub(in crate::control) fn percent(slots: u32) -> String {
+    format!("{} %", (1_000.0 * f64::from(slots) / f64::from(SLOTS)).ceil() / 10.0)
 }

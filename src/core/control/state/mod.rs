@@ -19,7 +19,7 @@ use crate::causality::Secret;
 use crate::checksum::crc32c;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::pack::{is_zero, pack, unpack};
-use crate::ring::{ClusterId, MAX_NAME, Member, MemberNumber, NodeId, Ring, is_name};
+use crate::ring::{ClusterId, Epoch, MAX_NAME, Member, MemberNumber, NodeId, Ring, is_name};
 use crate::rules::{Rule, holds};
 use crate::wire::datagram::{FounderInfo, MAX_SHARDS};
 use proposal::Proposal;
@@ -201,6 +201,9 @@ pub struct Former {
     /// at any address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub original: Option<NodeId>,
+    /// The epoch of the ring in the backup or copy that the data came from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup_epoch: Option<Epoch>,
 }
 
 /// The member whose data a restored or copied directory has.
@@ -329,9 +332,12 @@ impl ControlState {
             Some(ring) => ring.member_by_id(self.id).map(|member| member.id),
             None => self.former.as_ref().and_then(|former| former.original),
         };
+        // The data are no older than they were under the ID before.
+        let backup_epoch = self.former.as_ref().and_then(|former| former.backup_epoch);
         self.succeed(file, sure, random);
         if let Some(former) = &mut self.former {
             former.original = original;
+            former.backup_epoch = backup_epoch;
         }
     }
 
@@ -361,7 +367,9 @@ impl ControlState {
         let sure = sure && states().all(|state| state.former.as_ref().is_none_or(|it| it.sure));
         let before = self.former.as_ref().map_or(0, |former| former.retired);
         let retired = self.ring.as_ref().map_or(before, |ring| ring.dead.count());
-        Former { ids, ring, sure, retired, ..Former::default() }
+        let earlier_backup = self.former.as_ref().and_then(|former| former.backup_epoch);
+        let backup_epoch = self.ring.as_ref().map(|ring| ring.epoch).or(earlier_backup);
+        Former { ids, ring, sure, retired, backup_epoch, ..Former::default() }
     }
 
     /// Records how many retired actor IDs a successor's data knows of.

@@ -155,7 +155,6 @@ fn is_cut_off(ring: &Ring, roster: &Roster) -> bool {
     let view = View {
         me: roster.me,
         ring: Arc::new(ring.clone()),
-        renamed_ring: None,
         rolled_back: false,
         memory_rollbacks: 0,
         is_avoided: false,

@@ -312,7 +312,6 @@ fn with_feature(feature: Feature, is_replica: bool) -> (Model, Vec<String>) {
     let view = View {
         me: ring.members[0].number,
         ring,
-        renamed_ring: None,
         rolled_back: false,
         memory_rollbacks: 0,
         is_avoided: false,

@@ -349,7 +349,7 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         };
         let gone = !(self.is_up)(incoming) && (self.leaving.contains(&incoming) || in_the_way());
         if !gone {
-            return;
+            return self.turn_back_if_read_only(partition, incoming);
         }
         let smaller = Some(self.without(partition, incoming))
             .filter(|next| may_shrink && is_spare && !next.row.is_empty() && self.can_finish(next));
@@ -366,6 +366,24 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         });
         if let Some(next) = next {
             *partition = next;
+        }
+    }
+
+    /// After an abort, gives the position of a replica that has no room to settle back to a former one.
+    fn turn_back_if_read_only(&self, partition: &mut Partition, incoming: MemberNumber) {
+        let read_only = &self.progress.read_only;
+        if partition.goal.is_some() || !read_only.contains(&incoming) {
+            return;
+        }
+        let can_return = |former: &MemberNumber| {
+            (self.is_up)(*former)
+                && !read_only.contains(former)
+                && !self.leaving.contains(former)
+                && self.is_same_group(*former, incoming)
+                && self.can_switch(partition, *former, Some(incoming))
+        };
+        if let Some(former) = partition.former.iter().copied().find(can_return) {
+            *partition = self.switched(partition, former, Some(incoming));
         }
     }
 

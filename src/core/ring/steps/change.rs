@@ -35,7 +35,7 @@ pub struct Newcomer {
 pub enum RingChange {
     /// A node joins.
     Admit(Newcomer),
-    /// A node joins and replaces a member, with its weight.
+    /// A node joins and replaces a member, with its weight. It leaves too if that member was leaving.
     Succeed {
         /// The old member, which is down, or was removed while it was down.
         old: MemberNumber,
@@ -171,8 +171,13 @@ fn needs_new_plan(ring_change: &RingChange, next: &Ring) -> bool {
             next.members.iter().any(|member| member.leaving) || !next.placement.is_empty()
         }
         RingChange::Admit(_) | RingChange::Manual(_) => !next.settings.manual,
+        // The successor of a member that waits for an operator to give it data waits, too.
+        RingChange::Succeed { old, .. } => {
+            !next.settings.manual
+                || next.member(*old).is_none()
+                || next.partitions.iter().any(|at| at.concerns(*old))
+        }
         RingChange::Leave(_)
-        | RingChange::Succeed { .. }
         | RingChange::Replace { .. }
         | RingChange::Weight(..)
         | RingChange::Zone(..)
@@ -193,6 +198,35 @@ pub(super) fn successor(ring: &Ring) -> Ring {
 pub fn retire_actors(ring: &Ring, over: &[Actor]) -> Option<Ring> {
     let dead = ring.dead.and(over.iter().copied()).ok()?;
     Some(Ring { dead, ..successor(ring) })
+}
+
+/// The next ring, in which these members have new names; `None` if no name can be changed.
+pub fn rename<'a>(
+    ring: &Ring,
+    names: impl IntoIterator<Item = (MemberNumber, &'a str)>,
+) -> Option<Ring> {
+    let mut members = ring.members.clone();
+    for (number, name) in names {
+        let Some(before) = ring.member(number) else { continue };
+        // Two members with one name and one address count as one node, of which the older has lost its disk.
+        let is_taken = |other: &Member| other.name == name && other.addr == before.addr;
+        if !is_name(name) || members.iter().any(is_taken) {
+            continue;
+        }
+        for member in entries_of(&mut members, before) {
+            name.clone_into(&mut member.name);
+        }
+    }
+    (members != ring.members).then(|| Ring { members, ..successor(ring) })
+}
+
+/// A member, and the leaving ones that its node was before. A ring recognises those by their name and
+/// address, so all must change together. Otherwise they would count as disks that may come back.
+fn entries_of<'a>(
+    members: &'a mut [Member],
+    node: &'a Member,
+) -> impl Iterator<Item = &'a mut Member> {
+    members.iter_mut().filter(|it| it.number == node.number || it.leaving && it.became(node))
 }
 
 fn revoke(next: &mut Ring, tokens: &[u32], only: bool) -> Result<(), Refused> {
@@ -337,18 +371,19 @@ fn succeed(next: &mut Ring, old: MemberNumber, new: &Newcomer) -> Result<(), Ref
         next.away.remove(at);
         return admit(next, new);
     }
-    // A ring recognises a rejoined member by its name and address, so all earlier entries of the
-    // node get the new ones. Otherwise they would count as disks that may come back.
     let before = member(next, old)?.clone();
-    let earlier =
-        |member: &&mut Member| member.number == old || member.leaving && member.became(&before);
-    for member in next.members.iter_mut().filter(earlier) {
+    for member in entries_of(&mut next.members, &before) {
         member.name.clone_from(&new.name);
         member.addr = new.addr;
     }
     admit(next, new)?;
     let new = MemberNumber(next.highest);
-    grant(next, &RingChange::Replace { old, new })
+    grant(next, &RingChange::Replace { old, new })?;
+    // A lost disk does not cancel a leave. But a new node may take the place of a member that was given up.
+    if before.leaving && !next.lost.contains(&old) {
+        grant(next, &RingChange::Leave(new))?;
+    }
+    Ok(())
 }
 
 fn admit(next: &mut Ring, newcomer: &Newcomer) -> Result<(), Refused> {

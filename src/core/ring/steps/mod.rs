@@ -26,7 +26,9 @@ use serde::{Deserialize, Serialize};
 use super::{Cover, Epoch, Feature, MemberNumber, Partition, Ring, Slot};
 
 pub use advance::{Limits, advance};
-pub use change::{Newcomer, RingChange, apply_changes, plan_around, retire_actors, set_goals};
+pub use change::{
+    Newcomer, RingChange, apply_changes, plan_around, rename, retire_actors, set_goals,
+};
 pub use follows::replica_sets_follow;
 pub use preparation::advance_preparation;
 pub use refusal::Refused;
@@ -109,11 +111,12 @@ pub enum Verdict {
 }
 
 /// The members' progress reports, at most a few per changing partition, and the members that have
-/// been down for long.
+/// been down for long or take no writes.
 #[derive(Debug, Clone, Default)]
 pub struct Progress {
     reports: BTreeSet<Report>,
     missing: BTreeSet<MemberNumber>,
+    read_only: BTreeSet<MemberNumber>,
 }
 
 impl Progress {
@@ -132,6 +135,11 @@ impl Progress {
     /// Whether a member was noted with [`Progress::miss`].
     pub fn misses(&self, member: MemberNumber) -> bool {
         self.missing.contains(&member)
+    }
+
+    /// Notes that a member's disk takes no writes, so that it cannot catch up.
+    pub fn note_read_only(&mut self, member: MemberNumber) {
+        self.read_only.insert(member);
     }
 
     /// All reports.

@@ -43,6 +43,8 @@ pub(super) fn is_valid_page(core: &Core, slot: Slot, page: &AntiEntropyPage) -> 
         // A clock only grows. If the sender's has shrunk, it lost data since the first page.
         && page.began.is_within(&page.clock)
         && core.can_accept_pages()
+        // The pages in flight may be larger than the headroom of a small disk.
+        && !(core.store.lacks_headroom() && core.is_copy_paused(slot))
         && (left_out_known || !holds(Rule::AnswerNonce))
 }
 

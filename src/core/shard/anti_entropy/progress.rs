@@ -12,6 +12,17 @@ use crate::shard::core::Core;
 use crate::wire::{CopyProgress, Count, StuckCause};
 
 impl AntiEntropy {
+    /// What this shard's meter shows.
+    pub(in crate::shard) fn own_progress(&self, core: &Core) -> CopyProgress {
+        let mut own = core.copying.meter.progress(core.now.elapsed, core.load_shedder.worked);
+        match &mut own.stuck {
+            Some(stuck) if !core.can_accept_pages() => stuck.cause = StuckCause::NoRoom,
+            Some(stuck) if core.copying.disk.is_full() => stuck.cause = StuckCause::Fsync,
+            _ => {}
+        }
+        own
+    }
+
     /// This shard's parts of the members' progress, in the class of slots that is counted.
     pub(in crate::shard) fn progress(
         &self,
@@ -26,14 +37,9 @@ impl AntiEntropy {
         let own = parts.entry(view.me).or_default();
         // A shard may be asked about several classes, and its meter counts once.
         if count.class == core.config.shard {
-            *own = core.copying.meter.progress(core.now.elapsed, core.load_shedder.worked);
+            *own = self.own_progress(core);
         }
         own.held = self.downloads.received(count.class, count.classes);
-        match &mut own.stuck {
-            Some(stuck) if !core.can_accept_pages() => stuck.cause = StuckCause::NoRoom,
-            Some(stuck) if core.copying.disk.is_full() => stuck.cause = StuckCause::Fsync,
-            _ => {}
-        }
         for (index, partition) in view.ring.partitions.iter().enumerate() {
             let settling = partition.settling().map(|(member, _)| member);
             let planned =

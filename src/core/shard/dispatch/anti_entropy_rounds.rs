@@ -19,6 +19,7 @@ impl Shard {
             return;
         }
         let Some(view) = self.core.view.clone() else { return };
+        self.core.watch_headroom(&view);
         let covered = self.outgoing.covered_slots(&self.core, &view);
         self.drop_old_copies(&view, covered);
         let waited_for = self.outgoing.transition_peers(&self.core, &view);

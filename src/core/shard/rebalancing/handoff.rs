@@ -87,7 +87,9 @@ impl OutgoingSlots {
                 || at.row.contains(&view.me)
                     && at.goal.as_ref().is_some_and(|goal| !goal.contains(&view.me))
         };
-        if self.has_dropped && (view.ring.paused || !view.ring.partitions.iter().any(will_drop)) {
+        // Two members that exchange partitions must not wait for each other's space.
+        let waits = view.ring.paused || core.store.lacks_headroom();
+        if self.has_dropped && (waits || !view.ring.partitions.iter().any(will_drop)) {
             self.has_dropped = false;
             core.store.reclaim_space();
         }

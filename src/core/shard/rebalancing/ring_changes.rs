@@ -16,6 +16,7 @@ impl Shard {
         for slot in self.outgoing.on_view(&self.core, view) {
             self.drop_if_without_clock(slot);
         }
+        self.core.watch_headroom(view);
         self.outgoing.reclaim_space(&mut self.core, view);
         // A step may be complete at once, for example if this shard has nothing to copy or drop.
         for index in 0..view.ring.partitions.len() {

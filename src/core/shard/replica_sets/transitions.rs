@@ -71,12 +71,19 @@ impl Core {
         self.transitions.incoming.contains_key(&slot)
     }
 
-    /// Whether a slot is not copied for now, because rebalancing is paused and this node is not its
-    /// replica yet.
+    /// Whether a slot is not copied for now, because this node is not its replica yet, and rebalancing
+    /// is paused or would take the clients' disk space.
     pub(in crate::shard) fn is_copy_paused(&self, slot: Slot) -> bool {
         self.view.as_ref().is_some_and(|view| {
-            view.ring.paused && view.ring.partition(slot).incoming() == Some(view.me)
+            (view.ring.paused || self.store.lacks_headroom())
+                && view.ring.partition(slot).incoming() == Some(view.me)
         }) && self.is_incoming(slot)
+    }
+
+    /// Has the store check its headroom if this node is preparing to become a replica.
+    pub(in crate::shard) fn watch_headroom(&mut self, view: &View) {
+        let is_copying = view.ring.partitions.iter().any(|at| at.incoming() == Some(view.me));
+        self.store.watch_headroom(is_copying);
     }
 
     /// The members from which this node must still copy to complete the steps of some partitions.

@@ -43,6 +43,10 @@ pub trait Disk: Any + Send {
     /// A handle with which another thread checks that `bytes` are free. The job fails for lack of
     /// space if they are not.
     fn room_handle(&mut self, bytes: u64) -> Box<dyn MakeHandle>;
+    /// Like [`Disk::room_handle`], before much of that space is taken. It may take longer.
+    fn headroom_handle(&mut self, bytes: u64) -> Box<dyn MakeHandle> {
+        self.room_handle(bytes)
+    }
     /// A handle with which another thread reads files into the page cache, so that later reads do
     /// not wait for the disk. `reader` gets the contents of each readable file.
     fn read_ahead_handle(
@@ -168,6 +172,8 @@ pub(in crate::storage) enum FileChange {
     Zeros { name: FileName, len: u64, spare: u64 },
     /// Changes nothing, but fails unless this many bytes are free.
     Room(u64),
+    /// The same, but also looks for a quota that has not been met yet.
+    Headroom(u64),
     /// Reads these files into the page cache.
     ReadAhead(Vec<FileName>, Arc<dyn Examine>),
     /// Replaces the `saved` files, then removes the `gone` files.

@@ -413,7 +413,9 @@ impl MakeHandle for MemoryMake {
                 }
                 shared.make_zeros(name, *len)?;
             }
-            FileChange::Room(bytes) => shared.check_free_space(*bytes)?,
+            FileChange::Room(bytes) | FileChange::Headroom(bytes) => {
+                shared.check_free_space(*bytes)?
+            }
             FileChange::ReadAhead(names, reader) => {
                 for name in names {
                     reader.examine(name, &mut &shared.file(name)?.seen[..]);

@@ -213,6 +213,11 @@ impl Disk for RealDisk {
         Box::new(RealMake { directory: self.directory.clone(), change: FileChange::Room(bytes) })
     }
 
+    fn headroom_handle(&mut self, bytes: u64) -> Box<dyn MakeHandle> {
+        let change = FileChange::Headroom(bytes);
+        Box::new(RealMake { directory: self.directory.clone(), change })
+    }
+
     fn read_ahead_handle(
         &mut self,
         names: Vec<FileName>,
@@ -310,6 +315,7 @@ impl MakeHandle for RealMake {
                 self.directory.make_zeros(name, *len, *spare)
             }
             FileChange::Room(bytes) => self.directory.check_free_space(*bytes),
+            FileChange::Headroom(bytes) => self.directory.check_free_space_and_quota(*bytes),
             FileChange::ReadAhead(names, reader) => self.directory.read_ahead(names, &**reader),
             FileChange::Trim { saved, gone } => self.directory.trim(saved, gone),
         }

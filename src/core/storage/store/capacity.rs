@@ -4,9 +4,10 @@
 //! data and saves a checkpoint, and a merge copies the index. So as the disk fills, its users stop in
 //! this order:
 //!
-//! 1. New values leave room for a second copy of the index, and for all that follows.
-//! 2. The index and the deletes leave room for one compaction pass of each shard.
-//! 3. Compaction may use all space, because it gives more back.
+//! 1. Rebalancing leaves *headroom*, in which clients can go on writing.
+//! 2. New values leave room for a second copy of the index, and for all that follows.
+//! 3. The index and the deletes leave room for one compaction pass of each shard.
+//! 4. Compaction may use all space, because it gives more back.
 //!
 //! Not here: measuring the free space (`file_jobs`).
 
@@ -17,6 +18,28 @@ use crate::storage::log::segment::LEN_MIN;
 const RESERVE_BYTES: u64 = 1 << 20;
 /// The least that a checkpoint or a manifest is assumed to take for each slot that is in use.
 const SLOT_BYTES: u64 = 48;
+
+/// The headroom is a segment for each shard, and the live data divided by this.
+const HEADROOM_DIVISOR: u64 = 20;
+
+/// What is known of the headroom. It is checked only while the shard copies new partitions.
+#[derive(Debug, Default)]
+pub(super) struct Headroom {
+    is_watched: bool,
+    pub(super) must_check: bool,
+    is_lacking: bool,
+}
+
+/// What a shard takes of its disk, and what it needs there.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Footprint {
+    /// The bytes of its live data and their index.
+    pub used: u64,
+    /// The free bytes that rebalancing leaves on the whole disk.
+    pub kept_free: u64,
+    /// Whether its last check has found fewer.
+    pub lacks_headroom: bool,
+}
 
 /// What is known of the space on a disk.
 #[derive(Debug)]
@@ -31,6 +54,10 @@ pub(super) struct Capacity {
     pub(super) free_bytes: Option<u64>,
     /// Whether those were too few for a compaction pass.
     pub(super) lacks_room_for_pass: bool,
+    pub(super) headroom: Headroom,
+    /// The size of the index, and the space that rebalancing had to leave free, at the last check.
+    index_bytes: u64,
+    kept_for_clients: u64,
 }
 
 impl Default for Capacity {
@@ -41,6 +68,9 @@ impl Default for Capacity {
             unsaved_bytes: 0,
             free_bytes: None,
             lacks_room_for_pass: false,
+            headroom: Headroom::default(),
+            index_bytes: 0,
+            kept_for_clients: 0,
         }
     }
 }
@@ -74,6 +104,58 @@ impl Store {
         // The changes that no run has yet will be written, and then copied by a merge.
         let index = self.kept_for_merge() + (self.capacity.shards + 1) * self.unsaved_bytes();
         self.kept_for_passes() + self.segments.preferred_len(self.segment_bytes) + index
+    }
+
+    /// The space that rebalancing must leave free.
+    pub(super) fn kept_for_clients(&self) -> u64 {
+        let segment = self.segments.preferred_len(self.segment_bytes);
+        let headroom = segment + self.index.space().live() / HEADROOM_DIVISOR;
+        self.kept_free() + self.capacity.shards * headroom
+    }
+
+    /// Notes that the free space is being checked, because files were created or removed.
+    pub(super) fn on_space_check(&mut self) {
+        self.capacity.unsaved_bytes = self.unsaved_bytes();
+        self.capacity.index_bytes = self.kept_for_merge();
+        self.capacity.kept_for_clients = self.kept_for_clients();
+        self.capacity.headroom.must_check = self.capacity.headroom.is_watched;
+    }
+
+    /// Says whether the shard has new partitions to copy. It must repeat that from time to time, because
+    /// nothing else reports that space was freed.
+    pub fn watch_headroom(&mut self, is_copying: bool) {
+        let headroom = &mut self.capacity.headroom;
+        if is_copying {
+            headroom.must_check |= !headroom.is_watched || headroom.is_lacking;
+            headroom.is_watched = true;
+        } else {
+            *headroom = Headroom::default();
+        }
+    }
+
+    /// Records the result of a check of the headroom.
+    pub(super) fn on_headroom_checked(&mut self, is_lacking: bool) {
+        let headroom = &mut self.capacity.headroom;
+        let was_lacking =
+            std::mem::replace(&mut headroom.is_lacking, is_lacking && headroom.is_watched);
+        // Up to half of the log may be garbage.
+        if is_lacking && !was_lacking {
+            self.reclaim_space();
+        }
+    }
+
+    /// Whether new partitions must wait, because the rest of the disk is for clients.
+    pub fn lacks_headroom(&self) -> bool {
+        self.capacity.headroom.is_lacking
+    }
+
+    /// What the shard takes of its disk, and what it needs there.
+    pub fn footprint(&self) -> Footprint {
+        Footprint {
+            used: self.index.space().live() + self.capacity.index_bytes,
+            kept_free: self.capacity.kept_for_clients,
+            lacks_headroom: self.lacks_headroom(),
+        }
     }
 
     /// The space that deletes must leave free even if there is nothing to compact yet. It is enough to

@@ -26,6 +26,11 @@ impl Store {
         if self.must_check_space || has_index_grown {
             return Some(self.space_check_job());
         }
+        if std::mem::take(&mut self.capacity.headroom.must_check) {
+            self.job_in_flight = true;
+            let handle = self.disk.headroom_handle(self.kept_for_clients());
+            return Some(SegmentJob { change: JobKind::CheckHeadroom, handle });
+        }
         let wanted = self.staging.wants_segment(&self.segments);
         // A new segment normally comes first, because appends would wait for it. On a full disk
         // compaction does, because it frees space.
@@ -84,7 +89,7 @@ impl Store {
     /// repeatedly while space is low.
     fn space_check_job(&mut self) -> SegmentJob {
         (self.job_in_flight, self.must_check_space) = (true, false);
-        self.capacity.unsaved_bytes = self.unsaved_bytes();
+        self.on_space_check();
         let handle = self.disk.room_handle(self.kept_free());
         SegmentJob { change: JobKind::CheckSpace, handle }
     }
@@ -124,6 +129,9 @@ impl Store {
             (JobKind::CheckSpace, result) => {
                 self.note_free_bytes(result.as_ref().err().and_then(free_bytes_in));
                 self.low_space = result.err().map(|why| why.to_string())
+            }
+            (JobKind::CheckHeadroom, result) => {
+                self.on_headroom_checked(result.is_err_and(|error| lacks_room(&error)));
             }
             // The compaction keeps its state, so the removal is tried again.
             (JobKind::Remove, Err(_)) => {}

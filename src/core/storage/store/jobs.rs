@@ -46,6 +46,8 @@ pub(in crate::storage) enum JobKind {
     Create(u32),
     /// Checks that the disk has the space that is kept free for deletes and compaction.
     CheckSpace,
+    /// Checks that it also has the space that rebalancing leaves to clients.
+    CheckHeadroom,
     /// Reads the victim segments into the page cache.
     ReadAhead,
     /// Saves the checkpoint and removes the victim segments.
@@ -78,6 +80,7 @@ impl SegmentJobResult {
         match self.change {
             JobKind::Create(_) => "make the log's next segment",
             JobKind::CheckSpace => "keep enough space free",
+            JobKind::CheckHeadroom => "copy more without taking the space of clients",
             JobKind::ReadAhead => "read old segments of the log",
             JobKind::Remove => "remove old segments of the log",
         }
@@ -86,6 +89,11 @@ impl SegmentJobResult {
     /// Whether the job was to check the free space.
     pub fn checks_space(&self) -> bool {
         matches!(self.change, JobKind::CheckSpace)
+    }
+
+    /// Whether the job was to check the headroom. Lacking that is no failure.
+    pub fn checks_headroom(&self) -> bool {
+        matches!(self.change, JobKind::CheckHeadroom)
     }
 
     /// Whether the job was to create a segment.

@@ -14,7 +14,7 @@
 //! (`repair_value`).
 
 mod append;
-mod capacity;
+pub(super) mod capacity;
 mod collections;
 pub(super) mod compact;
 mod cuts;

@@ -19,6 +19,10 @@ pub struct ChangeSet {
     /// The new replication factor, if it changes. It is set after the other changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copies: Option<Copies>,
+    /// Only for a plan, and in place of all else: the members that are left in a forced epoch.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forced: Option<Vec<String>>,
 }
 
 impl ChangeSet {
@@ -46,7 +50,7 @@ impl ChangeSet {
 
 impl From<Vec<ProposedChange>> for ChangeSet {
     fn from(changes: Vec<ProposedChange>) -> Self {
-        ChangeSet { changes, copies: None }
+        ChangeSet { changes, ..ChangeSet::default() }
     }
 }
 

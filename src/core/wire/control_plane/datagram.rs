@@ -192,6 +192,10 @@ pub struct Hello {
     /// still the address with which it was admitted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not", rename = "reached")]
     pub is_reached: bool,
+    /// Whether the sender wants to replace the member of its name, at whatever address. Releases before
+    /// protocol 10 do not read this, and admit it as a further member.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not", rename = "n")]
+    pub replaces_by_name: bool,
 }
 
 /// The settings of a node that was started with `--expect`.
@@ -223,6 +227,8 @@ pub enum JoinRefusal {
     Loopback,
     /// A member that is up has the node's advertised address.
     Taken,
+    /// The node would replace the member of its name, which has not been down for long.
+    Namesake,
     /// A reason of a later release.
     #[serde(other)]
     Other,
@@ -253,6 +259,7 @@ impl Hello {
             size: None,
             refusal: None,
             is_reached: false,
+            replaces_by_name: false,
         }
     }
 
@@ -332,6 +339,10 @@ pub struct NodeHistory {
     /// that this member cannot return.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub original: bool,
+    /// The epoch of the ring in the backup that the node was restored from. Releases before protocol 10
+    /// do not send this.
+    #[serde(default, skip_serializing_if = "Option::is_none", rename = "b")]
+    pub backup_epoch: Option<Epoch>,
 }
 
 /// The maximum number of earlier IDs that a node sends.

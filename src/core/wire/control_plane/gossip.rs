@@ -187,6 +187,28 @@ impl TryFrom<u8> for DiskState {
     }
 }
 
+/// The space on a member's disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "[u64; 2]", from = "[u64; 2]")]
+pub struct DiskSpace {
+    /// The size of its live data and their index.
+    pub used_kib: u64,
+    /// How much more it can copy before it must leave the rest to its clients.
+    pub room_kib: u64,
+}
+
+impl From<DiskSpace> for [u64; 2] {
+    fn from(it: DiskSpace) -> Self {
+        [it.used_kib, it.room_kib]
+    }
+}
+
+impl From<[u64; 2]> for DiskSpace {
+    fn from([used_kib, room_kib]: [u64; 2]) -> Self {
+        DiskSpace { used_kib, room_kib }
+    }
+}
+
 /// Why a member does not store writes in time, although it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "u8", from = "u8")]
@@ -483,7 +505,7 @@ pub const MAX_NOTICE_CODE: usize = 32;
 /// An upper bound of the size of a heartbeat without its header and its news.
 pub fn heartbeat_bytes(log: &[u64], notices: &[NoticeCode]) -> usize {
     let codes: usize = notices.iter().map(|(_, code)| 5 + code.len()).sum();
-    153 + 9 * log.len() + codes
+    174 + 9 * log.len() + codes
 }
 
 /// A heartbeat: a probe or its answer.
@@ -530,6 +552,9 @@ pub struct Heartbeat {
     /// A member that runs, but to which the sender cannot send data. Earlier releases do not send this.
     #[serde(rename = "l", default, skip_serializing_if = "Option::is_none")]
     pub cut_off_from: Option<MemberNumber>,
+    /// The space on the sender's disk. Earlier releases do not send this.
+    #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
+    pub space: Option<DiskSpace>,
     /// The sender's protocols. This field and the next have short names, because nearly every
     /// heartbeat has them.
     #[serde(rename = "p", default, skip_serializing_if = "Protocols::is_unknown")]

@@ -268,6 +268,14 @@ impl Request {
                 Action::Commands(commands) if commands.is_transaction => {
                     Some(switch(Feature::Types, "run transactions"))
                 }
+                Action::Commands(commands)
+                    if commands
+                        .commands
+                        .iter()
+                        .any(|it| matches!(it, Command::Snapshot { .. })) =>
+                {
+                    Some(switch(Feature::Types, "rename a key"))
+                }
                 Action::Commands(_) => {
                     Some(switch(Feature::Types, "run commands on counters and collections"))
                 }

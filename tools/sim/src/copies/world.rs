@@ -121,7 +121,6 @@ impl World {
             let view = View {
                 me: number(node),
                 ring: Arc::clone(ring),
-                renamed_ring: None,
                 rolled_back: false,
                 memory_rollbacks: 0,
                 is_avoided: false,

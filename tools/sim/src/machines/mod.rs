@@ -97,6 +97,8 @@ pub(crate) struct Node {
     pub(crate) wall_ahead_ms: i64,
     /// Whether the node is started with `--hold-protocol`.
     pub(crate) holds_protocol: bool,
+    /// Whether the node is started with `--replace-by-name`.
+    pub(crate) replaces_by_name: bool,
     pub(crate) paused: Duration,
     /// The node's side of a network split. Different sides cannot reach each other.
     pub(crate) part: u8,
@@ -188,6 +190,7 @@ impl<W: Observer> Machines<W> {
                 skew: Duration::ZERO,
                 wall_ahead_ms: 0,
                 holds_protocol: false,
+                replaces_by_name: false,
                 paused: Duration::ZERO,
                 part: 0,
                 view: None,
@@ -209,9 +212,9 @@ impl<W: Observer> Machines<W> {
         let node = &mut self.nodes[at];
         assert!(node.machine.is_none(), "started twice");
         let machine = Control::new(node.config.clone(), node.disk.clone(), self.rng.bits());
-        node.machine
-            .insert(machine.expect("a fine configuration"))
-            .set_hold_protocol(node.holds_protocol);
+        let machine = node.machine.insert(machine.expect("a fine configuration"));
+        machine.set_hold_protocol(node.holds_protocol);
+        machine.set_replace_by_name(node.replaces_by_name);
         (node.run_id, node.born, node.paused) = (node.run_id + 1, self.now, Duration::ZERO);
         node.view = None;
         self.step(at, Event::Tick);

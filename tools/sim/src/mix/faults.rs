@@ -173,6 +173,7 @@ pub(super) fn draw_faults(
             | Profile::Whole
             | Profile::Older
             | Profile::Outages
+            | Profile::Replacements
             | Profile::Transactions => older || some_more,
             Profile::Calm => false,
             Profile::Splits | Profile::Renewals => !fault.of_nodes(),

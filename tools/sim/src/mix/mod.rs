@@ -111,6 +111,8 @@ pub enum Profile {
     Older,
     /// Removals that are repeated, and nodes that return from an outage or go back to a snapshot.
     Outages,
+    /// An operator who knows only the readiness probe wipes all nodes in turn.
+    Replacements,
 }
 
 /// How the network behaves apart from splits.
@@ -195,6 +197,8 @@ pub(crate) struct Mix {
     pub(crate) takes_new_id: bool,
     /// Whether the real leader's logic drives the ring, instead of random steps.
     pub(crate) led: bool,
+    /// Whether the operator wipes all nodes in turn, and requests no change of the ring.
+    pub(crate) replaces_all: bool,
     /// The protocol that the cluster has switched to.
     pub(crate) protocol: u16,
     /// Which replica coordinates commands and routed writes, by the policy of all buckets.
@@ -221,6 +225,7 @@ impl Mix {
             Profile::Transactions => return Mix::draw_with_bank(seed, nodes),
             Profile::Whole => return Mix::draw_whole(seed, nodes),
             Profile::Older => return Mix::draw_older(seed, nodes),
+            Profile::Replacements => return Mix::draw_replacements(seed, nodes),
             Profile::Outages => {
                 let plot = if seed % 3 == 2 { Plot::Snapshot } else { Plot::Removal };
                 return Mix::draw_with_commands(seed, nodes.or(Some(5)), Variant::Directed(plot));
@@ -257,6 +262,7 @@ impl Mix {
             moves: draw_moves(seed, profile, nodes),
             takes_new_id: false,
             led: matches!(profile, Profile::Led | Profile::Sites),
+            replaces_all: false,
             protocol: Feature::NEWEST_PROTOCOL,
             coordinator: draw_coordinator(seed, profile),
             batches: None,
@@ -294,6 +300,24 @@ impl Mix {
             mix.favour_divergence(lopsided);
         }
         mix
+    }
+
+    /// Draws a cluster with a real leader, whose nodes fail only when the operator wipes them.
+    fn draw_replacements(seed: u64, nodes: Option<usize>) -> Mix {
+        let rng = &mut SimRng::new(seed, "replacements mix");
+        let nodes = nodes.unwrap_or_else(|| rng.pick(&[3, 3, 4, 5, 6]));
+        let mut mix = Mix::draw(seed, Some(nodes), Profile::Led);
+        for (fault, weight) in Fault::ALL.iter().zip(&mut mix.faults) {
+            if !matches!(fault, Fault::Slow | Fault::Lanes | Fault::FalseDown) {
+                *weight = 0.0;
+            }
+        }
+        // A write that only one node has acknowledged may go with its disk.
+        mix.workload.levels = vec![Level::Quorum, Level::Quorum, Level::All];
+        // The load lasts for about as long as the replacements take.
+        mix.workload.ops = 150;
+        mix.workload.think = Duration::from_millis(30) * (nodes * mix.workload.sessions) as u32;
+        Mix { moves: Some(rng.micros(50_000, 300_000)), replaces_all: true, ..mix }
     }
 
     /// Spreads the nodes over one to four zones, of which one has no name, and lets clients use the
@@ -383,6 +407,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
         | Profile::Whole
         | Profile::Older
         | Profile::Outages
+        | Profile::Replacements
         | Profile::Transactions => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
         Profile::Sites => 0.15,
@@ -413,6 +438,7 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         | Profile::Whole
         | Profile::Older
         | Profile::Outages
+        | Profile::Replacements
         | Profile::Transactions => false,
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
     };
@@ -478,6 +504,7 @@ impl Conditions {
             | Profile::Whole
             | Profile::Older
             | Profile::Outages
+            | Profile::Replacements
             | Profile::Transactions => rng.chance(0.6),
             Profile::Splits | Profile::Renewals | Profile::Sites => rng.chance(0.5),
             Profile::Calm | Profile::Lanes | Profile::Crashes => false,

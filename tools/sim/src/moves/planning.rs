@@ -118,7 +118,7 @@ impl Moves {
             cluster.ring.paused.then_some(RingChange::Resume)?
         } else if cluster.mix.sites.is_some() {
             return self.change_sites(cluster, is_up);
-        } else if !rng.chance(CHANGE_REQUESTED) {
+        } else if cluster.mix.replaces_all || !rng.chance(CHANGE_REQUESTED) {
             return None;
         } else {
             let member = cluster.ring.members[rng.index(cluster.ring.members.len())].number;

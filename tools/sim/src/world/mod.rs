@@ -23,6 +23,7 @@ mod listings;
 mod node_faults;
 pub(crate) mod phases;
 mod processes;
+mod replacements;
 mod rings;
 mod stages;
 mod watches;

@@ -64,7 +64,7 @@ impl World {
     }
 
     /// Destroys a node. A machine with empty disks may start in its place later.
-    fn destroy(&mut self, node: usize) {
+    pub(super) fn destroy(&mut self, node: usize) {
         self.kill(node);
         self.cluster.restore_backup(node, None);
         self.reset_identity(node);

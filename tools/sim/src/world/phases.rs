@@ -64,6 +64,7 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
     world.begin();
     world.run_stages();
     world.run_episode();
+    world.replace_all_nodes();
     world.run_until(SAFETY_MAX, |world| {
         (world.clients.done() || world.is_time_to_cut_zones())
             && world.callers.done(&world.cluster)

@@ -298,7 +298,6 @@ fn nothing_is_published_while_members_may_be_of_an_older_release() {
     let view = |ring| ring::View {
         me: MemberNumber(1),
         ring: Arc::new(ring),
-        renamed_ring: None,
         rolled_back: false,
         memory_rollbacks: 0,
         is_avoided: false,

@@ -224,6 +224,31 @@ fn what_was_not_switched_is_aborted_and_the_rest_settles() {
     assert!(arrived(&ring) && ring.members.len() == 4);
 }
 
+#[test]
+fn after_an_abort_a_replica_that_cannot_write_gives_its_place_back() {
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let leaving = MemberNumber(2);
+    let mut ring =
+        apply_changes(&ring_of(4, 3), &[RingChange::Leave(leaving)], |_| true).expect("granted");
+    let is_up = [1, 2, 3, 4].map(MemberNumber);
+    let mut progress = Progress::default();
+    for _ in 0..2 {
+        ring = advance(&ring, &progress, |_| true, FEW_COPIES).expect("a step");
+        reports(&ring, &is_up).into_iter().for_each(|report| progress.note(&ring, report));
+    }
+    ring = apply_changes(&ring, &[RingChange::Abort], |_| true).expect("granted");
+    let settling = |at: &Partition| Some((at.first, at.settling()?.0));
+    let (first, full) = ring.partitions.iter().find_map(settling).expect("one was switched");
+    let mut progress = Progress::default();
+    progress.note_read_only(full);
+    let next = advance(&ring, &progress, |_| true, FEW_COPIES).expect("a step");
+    legal(&next, &ring);
+    ring = next;
+    drive(&mut ring, &[], &mut rng);
+    let replicas = ring.replica_set(first);
+    assert!(replicas.contains(&leaving) && !replicas.contains(&full), "{replicas:?}");
+}
+
 /// A partition is not split in the epoch in which a new replica is undone.
 #[test]
 fn an_incoming_replica_can_leave_or_be_planned_around() {

@@ -339,7 +339,6 @@ impl Cluster {
         View {
             me: MemberNumber(node),
             ring: self.behind.get(&node).unwrap_or(&self.ring).clone(),
-            renamed_ring: None,
             rolled_back: false,
             memory_rollbacks: self.memory_rollbacks.get(&node).copied().unwrap_or(0),
             is_avoided: false,
