@@ -7,7 +7,7 @@ use ringdove::client::{Client, ClientError};
 use ringdove::rt;
 use ringdove::server::{NodeConfig, back_up};
 use ringdove::storage::{BackupError, lacks_room};
-use ringdove::wire::{Answer, FailureCode, Level, Question, Status};
+use ringdove::wire::{Answer, FailureCode, Level, ProposedChange, Question, Status};
 
 use super::redis::{Redis, Reply};
 use super::salvage::{damage, set_aside};
@@ -131,6 +131,49 @@ fn a_full_disk_refuses_writes_and_takes_them_again_once_there_is_space() {
         assert_eq!(got.values.len(), values, "{name}");
     }
     node.stop();
+}
+
+#[test]
+#[ignore = "needs root, to mount a small file system"]
+fn a_leave_that_does_not_fit_waits_without_taking_the_space_of_clients_and_can_be_aborted() {
+    let disk = SmallDisk::mount(40 << 20);
+    let mut cluster = Cluster::start(&[1; 4]);
+    cluster.nodes[0].take().unwrap().stop();
+    let data = disk.0.path().join("n0");
+    output_of(Command::new("mv").args([&cluster.config(0).data, &data]));
+    // The move has given the files new inodes, which a node takes for a restore.
+    let moved = NodeConfig { data, segment_bytes: 1 << 20, keep_id: true, ..cluster.config(0) };
+    cluster.start_node_as(0, &moved);
+    cluster.wait_until_whole();
+    cluster.wait_until_caught_up(0);
+    let client = cluster.client(1);
+    // Three quarters of this fit on the small disk, and all of it does not.
+    let value = "v".repeat(40_000);
+    (0..1_000).for_each(|number| put(&client, &format!("k{number}"), &value, Level::All));
+
+    let leave = vec![ProposedChange::Leave { member: "n3".to_owned(), lost: false }];
+    eventually("the plan warns", || {
+        let warnings = rt::block_on(client.plan(leave.clone())).unwrap().warnings;
+        let warns = warnings.iter().any(|it| it.code == "disk-too-small" && it.text.contains("n0"));
+        if warns { Ok(()) } else { Err(format!("{warnings:?}")) }
+    });
+    rt::block_on(client.apply(leave)).unwrap();
+    eventually("doctor says why it waits", || match rt::block_on(client.ask(Question::Doctor)) {
+        Ok(Answer::Doctor(findings)) if findings.iter().any(|it| it.code == "no-room") => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    let free = || ringdove::storage::free_bytes(disk.0.path()).unwrap();
+    let free_while_waiting = free();
+    (0..30).for_each(|number| put(&client, &format!("small{number}"), &value[..4_000], Level::All));
+    assert_eq!(cluster.http(0, "GET /health/ready", "").status, 200);
+
+    rt::block_on(client.apply(vec![ProposedChange::Abort])).unwrap();
+    cluster.wait_until_caught_up(0);
+    cluster.wait_for(0, |status| status.members == 4 && status.health == "healthy");
+    eventually("what was copied is freed", || {
+        if free() > free_while_waiting + (1 << 20) { Ok(()) } else { Err(free().to_string()) }
+    });
+    cluster.nodes[0].take().unwrap().stop();
 }
 
 #[test]

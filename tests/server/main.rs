@@ -36,6 +36,7 @@ mod policies;
 mod programs;
 mod redis;
 mod renewals;
+mod replacements;
 mod restored;
 mod rollback;
 mod routing;

@@ -31,7 +31,7 @@ impl Cluster {
         (0..3).for_each(|node| self.wait_for_up(node, if node == 0 { 1 } else { 2 }));
     }
 
-    fn http(&self, node: usize, line: &str, body: &str) -> Answer {
+    pub fn http(&self, node: usize, line: &str, body: &str) -> Answer {
         Http::to(self.addrs[node]).ask(line, &[], body.as_bytes())
     }
 }

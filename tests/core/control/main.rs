@@ -41,6 +41,7 @@
 
 mod actor_gc;
 mod apart;
+mod breakage;
 mod change_requests;
 mod changes;
 mod clocks;
@@ -62,6 +63,7 @@ mod planning;
 #[allow(dead_code, reason = "the simulator uses more of its methods")]
 #[path = "../../../tools/sim/src/random.rs"]
 mod random;
+mod replacements;
 mod reports;
 mod restored;
 mod salvaged;

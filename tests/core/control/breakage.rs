@@ -1,0 +1,140 @@
+//! What a change breaks: `plan` warns of it before, and `doctor` reports it once it holds.
+
+use ringdove::control::Ask;
+use ringdove::ring::steps::SettingChange;
+use ringdove::ring::{BucketPolicy, Level, SLOTS};
+use ringdove::wire::gossip::DiskSpace;
+use ringdove::wire::{ChangeSet, ProposedChange};
+
+use super::changes::{ask, change, five, held, leave, number, ring, settle};
+use super::net::{Net, finding};
+
+/// The text of a plan's warning with this code.
+fn warning(net: &Net, set: impl Into<ChangeSet>, code: &str) -> Option<String> {
+    let draft = net.machine(0).draft(&set.into()).expect("a valid change");
+    let warnings = draft.work_out().expect("a plan").warnings;
+    warnings.into_iter().find(|it| it.code == code).map(|it| it.text)
+}
+
+fn kill(net: &mut Net, places: &[usize]) {
+    places.iter().for_each(|place| net.kill(*place));
+    net.run(40.0);
+}
+
+/// Gives every member 600 MiB of data, and so much room.
+fn set_room(net: &mut Net, room_mib: u64) {
+    for machine in net.nodes.iter_mut().filter_map(|node| node.machine.as_mut()) {
+        machine.set_disk_space(Some(DiskSpace { used_kib: 600 << 10, room_kib: room_mib << 10 }));
+    }
+    net.run(10.0);
+}
+
+/// The share of the keys whose replicas are all among these members, in percent.
+fn only_on(net: &Net, names: &[&str]) -> f64 {
+    let ring = ring(net, 0);
+    let members = Vec::from_iter(names.iter().map(|name| number(net, name)));
+    let is_theirs = |at: &usize| ring.partitions[*at].row.iter().all(|it| members.contains(it));
+    let slots = (0..ring.partitions.len()).filter(is_theirs).map(|at| ring.slots_of(at).count());
+    100.0 * slots.sum::<usize>() as f64 / f64::from(SLOTS)
+}
+
+fn assert_begins_with_share(text: &str, percent: f64) {
+    let (shown, _) = text.split_once('%').expect("a share");
+    let shown: f64 = shown.trim().parse().expect("a number");
+    assert!(percent > 1.0 && (shown - percent).abs() <= 0.5, "{percent} %: {text}");
+}
+
+#[test]
+fn giving_up_all_replicas_of_some_keys_is_told_with_their_share() {
+    let mut net = Net::cluster(1, 7);
+    net.run(10.0);
+    let others = ring(&net, 0).partitions.iter().find(|at| !at.row.contains(&number(&net, "n1")));
+    let row = others.expect("a partition without n1").row.clone();
+    let name = |it| ring(&net, 0).member(it).expect("a member").name.clone();
+    let names = Vec::from_iter(row.into_iter().map(name));
+    let names = Vec::from_iter(names.iter().map(String::as_str));
+    let share = only_on(&net, &names);
+    let places = (0..7).filter(|place| names.contains(&&*net.nodes[*place].config.name));
+    let places = Vec::from_iter(places);
+    kill(&mut net, &places);
+    let leaves = |lost| Vec::from_iter(names.iter().map(|name| leave(name, lost)));
+
+    let waits = warning(&net, leaves(false), "no-replica-left").expect("a warning");
+    assert!(waits.contains("The change waits"), "{waits}");
+    let lost = warning(&net, leaves(true), "no-replica-left").expect("a warning");
+    assert_begins_with_share(&lost, share);
+    assert_eq!(warning(&net, leaves(true)[..2].to_vec(), "no-replica-left"), None);
+    assert!(warning(&net, leaves(true)[..2].to_vec(), "writes-given-up").is_some());
+    assert_eq!(warning(&net, leaves(true)[..1].to_vec(), "writes-given-up"), None);
+}
+
+#[test]
+fn a_forced_epoch_has_a_plan_that_says_what_it_gives_up() {
+    let mut net = five(2);
+    let share = only_on(&net, &["n3", "n4", "n5"]);
+    kill(&mut net, &[2, 3, 4]);
+    let mut set = ChangeSet::default();
+    set.forced = Some(vec!["n1".to_owned(), "n2".to_owned()]);
+    assert_begins_with_share(&warning(&net, set, "no-replica-left").expect("a warning"), share);
+}
+
+#[test]
+fn a_disk_that_is_too_small_is_named_before_the_change_and_while_it_waits() {
+    let mut net = five(3);
+    // Each of the four that stay gets 150 MiB more.
+    set_room(&mut net, 170);
+    assert_eq!(warning(&net, vec![leave("n5", false)], "disk-too-small"), None);
+    set_room(&mut net, 130);
+    let text = warning(&net, vec![leave("n5", false)], "disk-too-small").expect("a warning");
+    assert!(["n1", "n2", "n3", "n4"].iter().all(|name| text.contains(name)), "{text}");
+    assert!(!text.contains("n5"), "{text}");
+    assert!(finding(&net, 0, "disk-too-small").is_none());
+
+    change(&mut net, 0, &[leave("n5", false)]).expect("decided");
+    net.run(5.0);
+    assert!(finding(&net, 0, "disk-too-small").is_some());
+    set_room(&mut net, 0);
+    let waits = finding(&net, 0, "no-room").expect("a finding");
+    assert!(waits.grade == "bad" && waits.next.contains("ringdove abort"), "{waits:?}");
+
+    change(&mut net, 0, &[ProposedChange::Abort]).expect("decided");
+    settle(&mut net, 0);
+    let back = held(ring(&net, 0), number(&net, "n5"));
+    assert!(back.abs_diff(usize::from(SLOTS) * 3 / 5) < 200, "n5 has {back} slots");
+}
+
+#[test]
+fn a_bucket_that_needs_more_replicas_than_will_be_left_is_named() {
+    let mut net = Net::cluster(4, 3);
+    net.run(20.0);
+    let mut policy = BucketPolicy::default();
+    policy.write_level = Level::Count(3);
+    let set = SettingChange::SetPolicy { pattern: "orders".parse().expect("a name"), policy };
+    ask(&mut net, 0, Ask::Setting(set)).expect("decided");
+    let text = warning(&net, vec![leave("n3", false)], "policy-not-met").expect("a warning");
+    assert!(text.contains("bucket \"orders\""), "{text}");
+    assert!(finding(&net, 0, "policy-not-met").is_none());
+    change(&mut net, 0, &[leave("n3", false)]).expect("decided");
+    settle(&mut net, 0);
+    assert!(finding(&net, 0, "policy-not-met").is_some());
+}
+
+#[test]
+fn a_member_that_is_alone_in_its_zone_is_named_with_its_share() {
+    let mut net = Net::empty(5);
+    net.add_all(7, &[0, 1, 2, 3, 4, 5]);
+    for (node, zone) in net.nodes.iter_mut().zip(["a", "a", "a", "b", "b", "b", "B"]) {
+        zone.clone_into(&mut node.config.zone);
+    }
+    (0..6).for_each(|place| net.start(place));
+    net.run(20.0);
+    let join = |zone: &str| vec![ProposedChange::Join { zone: zone.to_owned(), weight: 1 }];
+    assert_eq!(warning(&net, join("b"), "overweight"), None);
+    let text = warning(&net, join("B"), "overweight").expect("a warning");
+    assert!(text.contains("would hold 100"), "{text}");
+    assert!(finding(&net, 0, "overweight").is_none());
+    net.start(6);
+    net.run(20.0);
+    let found = finding(&net, 0, "overweight").expect("a finding");
+    assert!(found.what.starts_with("n7 gets 100"), "{found:?}");
+}

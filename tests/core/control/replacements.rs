@@ -1,0 +1,180 @@
+//! Machines that come back empty: whom they replace, what they inherit, and when they are ready.
+
+use ringdove::ring::{Member, NodeId};
+use ringdove::wire::ProposedChange;
+
+use super::changes::{change, five, leave, ring, settle};
+use super::net::{Net, finding, seconds};
+
+/// Why a member is not ready, if it is not.
+fn unready(net: &Net, place: usize) -> Option<String> {
+    net.machine(place).unfinished_replacement(net.nodes[place].view.as_ref().expect("a member"))
+}
+
+fn member(net: &Net, id: NodeId) -> Option<&Member> {
+    ring(net, 0).member_by_id(id)
+}
+
+fn await_admission(net: &mut Net, place: usize) -> Member {
+    let id = net.nodes[place].disk.id;
+    let is_admitted = |net: &Net| net.nodes[place].view.is_some() && member(net, id).is_some();
+    assert!(net.run_until(seconds(60.0), is_admitted), "{}", net.waiting(place));
+    member(net, id).expect("it was admitted").clone()
+}
+
+/// Starts a new node with the name of another, at an address of its own.
+fn start_namesake(net: &mut Net, of: usize, replaces_by_name: bool) -> usize {
+    let new = net.add(&[0, 1]);
+    net.nodes[new].config.name = net.nodes[of].config.name.clone();
+    net.nodes[new].replaces_by_name = replaces_by_name;
+    net.start(new);
+    new
+}
+
+fn zone(name: &str, zone: &str) -> ProposedChange {
+    ProposedChange::Zone { member: name.to_owned(), zone: zone.to_owned() }
+}
+
+#[test]
+fn a_wiped_node_is_ready_only_once_all_its_partitions_are_whole_again() {
+    let mut net = five(1);
+    net.wipe(3);
+    net.start(3);
+    await_admission(&mut net, 3);
+    net.run(60.0);
+    let why = unready(&net, 3).expect("its shards have copied nothing");
+    assert!(why.starts_with("this node replaces a lost member"), "{why}");
+    assert!([0, 1, 2, 4].iter().all(|place| unready(&net, *place).is_none()));
+    let status = net.machine(0).status_part().sentences.join(" ");
+    assert!(status.contains("lost data is being copied again"), "{status}");
+    assert!(!status.contains("Start or reconnect"), "{status}");
+    // A restart does not make it forget.
+    net.kill(3);
+    net.start(3);
+    await_admission(&mut net, 3);
+    assert!(unready(&net, 3).is_some());
+    settle(&mut net, 3);
+    assert_eq!(unready(&net, 3), None);
+}
+
+#[test]
+fn a_node_that_only_joins_is_ready_at_once_although_a_member_is_down() {
+    let mut net = five(2);
+    net.kill(3);
+    let new = net.add(&[0]);
+    net.start(new);
+    await_admission(&mut net, new);
+    net.run(10.0);
+    assert_eq!(unready(&net, new), None);
+}
+
+#[test]
+fn a_node_replaces_the_member_of_its_name_with_its_weight_and_zone() {
+    let mut net = five(3);
+    let weight = ProposedChange::Weight { member: "n4".to_owned(), weight: 2 };
+    change(&mut net, 0, &[weight, zone("n4", "attic")]).expect("decided");
+    settle(&mut net, 0);
+    let old = net.nodes[3].disk.id;
+    net.kill(3);
+    let new = start_namesake(&mut net, 3, true);
+    net.run(20.0);
+    let waiting = net.waiting(new);
+    assert!(waiting.contains("replaces the member n4 once that has been down"), "{waiting}");
+    let successor = await_admission(&mut net, new);
+    assert_eq!((successor.weight, successor.zone.as_str()), (2, "attic"));
+    assert!(unready(&net, new).is_some());
+    settle(&mut net, new);
+    assert_eq!(unready(&net, new), None);
+    assert_eq!((ring(&net, new).members.len(), ring(&net, new).member_by_id(old)), (5, None));
+}
+
+#[test]
+fn a_member_that_runs_or_only_restarts_is_not_replaced_by_name() {
+    let mut net = five(4);
+    let before = net.ring_of(0);
+    let new = start_namesake(&mut net, 3, true);
+    net.run(60.0);
+    net.kill(3);
+    net.run(20.0);
+    net.start(3);
+    net.run(60.0);
+    assert_eq!((net.ring_of(0), net.ring_of(new)), (before, None));
+}
+
+#[test]
+fn without_the_setting_a_node_joins_and_is_not_ready_while_its_namesake_is_down() {
+    let mut net = five(5);
+    net.kill(3);
+    net.run(10.0);
+    let new = start_namesake(&mut net, 3, false);
+    await_admission(&mut net, new);
+    net.run(40.0);
+    assert_eq!(ring(&net, 0).members.len(), 6);
+    let why = unready(&net, new).expect("its namesake is down");
+    let command = format!("apply replace {} {}", net.nodes[3].disk.id, net.nodes[new].disk.id);
+    assert!(why.contains(&command), "{why}");
+    net.start(3);
+    assert!(net.run_until(seconds(20.0), |net| unready(net, new).is_none()));
+}
+
+#[test]
+fn a_lost_disk_does_not_cancel_a_leave() {
+    let mut net = five(6);
+    change(&mut net, 0, &[leave("n4", false)]).expect("decided");
+    net.wipe(3);
+    net.start(3);
+    net.run(60.0);
+    settle(&mut net, 0);
+    assert!(ring(&net, 0).members.iter().all(|member| member.name != "n4"));
+}
+
+#[test]
+fn a_member_without_a_zone_takes_that_of_the_one_that_it_is_told_to_replace() {
+    let mut net = five(7);
+    change(&mut net, 0, &[zone("n4", "attic"), ProposedChange::Manual(true)]).expect("decided");
+    settle(&mut net, 0);
+    let new = net.add(&[0]);
+    net.start(new);
+    let id = await_admission(&mut net, new).id;
+    let with = Some("n6".to_owned());
+    let replace =
+        ProposedChange::Replace { member: "n4".to_owned(), zone: None, with, lost: false };
+    change(&mut net, 0, &[replace]).expect("decided");
+    settle(&mut net, 0);
+    assert_eq!(member(&net, id).map(|member| member.zone.as_str()), Some("attic"));
+}
+
+#[test]
+fn the_ring_records_a_new_name_so_that_it_outlasts_every_process() {
+    let mut net = five(8);
+    let id = net.nodes[3].disk.id;
+    net.kill(3);
+    net.nodes[3].config.name = "hal".to_owned();
+    net.start(3);
+    let is_renamed = |net: &Net| member(net, id).is_some_and(|member| member.name == "hal");
+    assert!(net.run_until(seconds(20.0), is_renamed));
+    net.run(5.0);
+    (0..5).for_each(|place| net.kill(place));
+    [0, 1, 2, 4].into_iter().for_each(|place| net.start(place));
+    net.run(10.0);
+    assert!(net.machine(0).members().iter().any(|line| line.name == "hal"));
+    let new = start_namesake(&mut net, 3, true);
+    await_admission(&mut net, new);
+    settle(&mut net, 0);
+    assert_eq!(member(&net, id), None);
+}
+
+#[test]
+fn a_new_member_that_is_heard_before_its_ring_is_not_called_a_stranger_afterwards() {
+    let mut net = five(9);
+    let late = 4;
+    let others = Vec::from_iter((0..5).filter(|place| *place != late));
+    let new = net.add(&others[..1]);
+    net.cut.extend(others.iter().map(|other| (*other, late)));
+    net.start(new);
+    assert!(net.run_until(seconds(30.0), |net| net.nodes[new].view.is_some()));
+    net.run(3.0);
+    net.cut.clear();
+    assert!(net.run_until(seconds(20.0), |net| ring(net, late).members.len() == 6));
+    assert_eq!(finding(&net, late, "not-a-member"), None);
+}
