@@ -368,6 +368,11 @@ impl Control {
             Phase::Member(members) => {
                 let mut silent = self.seed_calls.silent(members, self.core.me.now);
                 silent.extend(self.core.silent_joiners());
+                // An earlier answer from the address must not make the member seem simply down.
+                let has_other_secret =
+                    |addr: &_| self.core.me.dialled.get(addr) == Some(&Dialled::OtherSecret);
+                let down = members.others.values().filter(|known| !known.up);
+                silent.extend(down.map(|known| known.addr).filter(has_other_secret));
                 silent
             }
             Phase::New | Phase::Booting | Phase::Left(_) => BTreeSet::new(),
