@@ -97,3 +97,85 @@ tests:
           - {labels: '{alertname="RingdoveCredentialFileUnusable", instance="file"}', value: 1}
           - {labels: '{alertname="RingdoveCertificateExpiresSoon", instance="soon"}', value: 1}
           - {labels: '{alertname="RingdoveCertificateExpired", instance="expired"}', value: 1}
+
+  - name: a finding that fails doctor --check raises one alert for each cluster, also at a node that is in none
+    interval: 1m
+    input_series:
+      - {series: 'ringdove_cluster_info{job="ringdove", instance="a1", cluster_id="a"}', values: 1x30}
+      - {series: 'ringdove_cluster_info{job="ringdove", instance="a2", cluster_id="a"}', values: 1x30}
+      - {series: 'ringdove_cluster_info{job="ringdove", instance="b1", cluster_id="b"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="other-cluster", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a2", code="other-cluster", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="b1", code="other-cluster", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="b1", code="few-replicas", grade="bad"}', values: 2x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="new", code="no-cluster", grade="bad"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname, cluster_id, code) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RingdoveDoctorFails", cluster_id="a", code="other-cluster"}', value: 1}
+          - {labels: '{alertname="RingdoveDoctorFails", cluster_id="b", code="other-cluster"}', value: 1}
+          - {labels: '{alertname="RingdoveDoctorFails", cluster_id="b", code="few-replicas"}', value: 1}
+          - {labels: '{alertname="RingdoveDoctorFails", code="no-cluster"}', value: 1}
+
+  - name: findings that pass doctor --check, have ended, or last only for a restart raise no alert
+    interval: 1m
+    input_series:
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="rebalancing", grade="waits"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="no-secret", grade="fine"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="no-quorum", grade="bad"}', values: 0x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="stopped", grade="bad"}', values: _x25 1x5}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30m, exp_samples: []}
+
+  - name: a finding that has a rule of its own raises only that rule's alert
+    interval: 1m
+    input_series:
+      - {series: 'ringdove_cluster_info{job="ringdove", instance="a1", cluster_id="a"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="down", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="stopped", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="read-only", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="clock-differs", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="member-notices", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="hung-disk", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="unreadable-value", grade="bad"}', values: 1x30}
+      - {series: 'up{job="ringdove", instance="a2"}', values: 0x30}
+      - {series: 'ringdove_storage_writable{job="ringdove", instance="a3"}', values: 0x30}
+      - {series: 'ringdove_member_clock_offset_seconds{job="ringdove", instance="a1", member="a3", id="3"}', values: 90x30}
+      - {series: 'ringdove_member_problem{job="ringdove", instance="a1", member="a4", code="hung-disk"}', values: 1x30}
+      - {series: 'ringdove_notices{job="ringdove", instance="a1", code="unreadable-value", grade="bad"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RingdoveNodeDown"}', value: 1}
+          - {labels: '{alertname="RingdoveStorageReadOnly"}', value: 1}
+          - {labels: '{alertname="RingdoveClocksDiffer"}', value: 1}
+          - {labels: '{alertname="RingdoveMemberImpaired"}', value: 1}
+          - {labels: '{alertname="RingdoveNeedsOperator"}', value: 1}
+
+  - name: such a finding raises an alert if its own rule is silent, as for a member that is not scraped
+    interval: 1m
+    input_series:
+      - {series: 'ringdove_cluster_info{job="ringdove", instance="a1", cluster_id="a"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="down", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="stopped", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="read-only", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="clock-differs", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="member-notices", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="hung-disk", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="a1", code="unreadable-value", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_member_problem{job="ringdove", instance="a1", member="a2", code="down"}', values: 1x30}
+      - {series: 'up{job="ringdove-b", instance="b1"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, job, code) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RingdoveDoctorFails", job="ringdove", code="down"}', value: 1}
+          - {labels: '{alertname="RingdoveDoctorFails", job="ringdove", code="stopped"}', value: 1}
+          - {labels: '{alertname="RingdoveDoctorFails", job="ringdove", code="read-only"}', value: 1}
+          - {labels: '{alertname="RingdoveDoctorFails", job="ringdove", code="clock-differs"}', value: 1}
+          - {labels: '{alertname="RingdoveDoctorFails", job="ringdove", code="member-notices"}', value: 1}
+          - {labels: '{alertname="RingdoveDoctorFails", job="ringdove", code="hung-disk"}', value: 1}
+          - {labels: '{alertname="RingdoveDoctorFails", job="ringdove", code="unreadable-value"}', value: 1}
+          - {labels: '{alertname="RingdoveNodeDown", job="ringdove-b"}', value: 1}

@@ -20,6 +20,10 @@ groups:
         expr: |
           max without (member, id) (abs(ringdove_member_clock_offset_seconds)) * ignoring (cluster_id) group_left (cluster_id) ringdove_cluster_info
           or ignoring (cluster_id) max without (member, id) (abs(ringdove_member_clock_offset_seconds))
+      - record: instance:ringdove_findings:bad
+        expr: |
+          ringdove_findings{grade="bad"} * ignoring (code, grade, cluster_id) group_left (cluster_id) ringdove_cluster_info
+          or ignoring (cluster_id) ringdove_findings{grade="bad"}
 
       - alert: RingdoveNodeDown
         expr: up{job=~".*ringdove.*"} == 0
@@ -152,3 +156,25 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} has expired, so clients that check it cannot connect. Renew the file of `--tls-cert`."
+      # Every finding that fails `doctor --check`, whatever its code. A finding is left out only while a rule above reports
+      # the same problem, so keep this rule last.
+      - alert: RingdoveDoctorFails
+        expr: |
+          max by (job, cluster, cluster_id, code) (
+            instance:ringdove_findings:bad > 0
+            unless ignoring (cluster_id) ringdove_notices > 0
+            unless on (job, cluster, instance, code)
+              (ringdove_member_problem and on (job, cluster, member, code) ALERTS{alertname="RingdoveMemberImpaired", alertstate="firing"})
+            unless (instance:ringdove_findings:bad{code=~"down|stopped"}
+              and on (job, cluster) ALERTS{alertname="RingdoveNodeDown", alertstate="firing"})
+            unless (instance:ringdove_findings:bad{code="read-only"}
+              and on (job, cluster) ALERTS{alertname="RingdoveStorageReadOnly", alertstate="firing"})
+            unless (instance:ringdove_findings:bad{code="clock-differs"}
+              and on (job, cluster, cluster_id) ALERTS{alertname="RingdoveClocksDiffer", alertstate="firing"})
+            unless (instance:ringdove_findings:bad{code="member-notices"}
+              and on (job, cluster) ALERTS{alertname=~"Ringdove(NeedsOperator|CredentialFileUnusable|CertificateExpired)", alertstate="firing"})
+          )
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "Nodes of {{ $labels.job }} report {{ $labels.code }}. `ringdove doctor` names the cause and the remedy."
