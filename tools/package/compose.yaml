@@ -9,6 +9,8 @@ x-node: &node
     dockerfile: tools/package/Containerfile
   restart: unless-stopped
   read_only: true
+  # For the temporary files of commands such as `verify`, `restore` and `import`.
+  tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   networks:
@@ -16,8 +18,15 @@ x-node: &node
       # All services share this alias, so it resolves to every running node.
       aliases: [ringdove-peers]
   healthcheck:
-    # Succeeds once this node has joined the cluster, also while other nodes are down.
-    test: [CMD, ringdove, ring]
+    # The readiness probe. The image has no HTTP client, so bash sends the request. That works only without a secret.
+    test:
+      - CMD
+      - bash
+      - -c
+      - >-
+        exec 3<>/dev/tcp/127.0.0.1/7400 &&
+        printf 'GET /health/ready HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n' >&3 &&
+        grep '^HTTP/1.1 200 ' <&3
     interval: 5s
     timeout: 10s
     start_period: 5m
@@ -31,6 +40,8 @@ x-environment: &environment
   RINGDOVE_EXPECT: "3"
   # Nodes found and join a cluster only with nodes that have the same cluster name.
   RINGDOVE_CLUSTER: development
+  # A container that has lost its volume may come back at another address, and takes the place of the member of its name.
+  RINGDOVE_REPLACE_BY_NAME: "true"
   # The root file system is read-only.
   RINGDOVE_PAGES: /dev/shm
 

@@ -1,4 +1,4 @@
-# Three nodes in Kubernetes. README.md beside this file says how to make the image and the secret.
+# Three nodes in Kubernetes. README.md beside this file says how to make the image and the secret, and how to upgrade and scale.
 
 # The seed name: it resolves to the addresses of all pods.
 apiVersion: v1
@@ -28,7 +28,7 @@ spec:
   ports:
     - { name: tcp, port: 7400, protocol: TCP }
 ---
-# A quorum is two of three replicas, so machines are drained one at a time.
+# A quorum is two of three replicas, so a pod is evicted only while all others are ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -43,13 +43,20 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: ringdove
+  labels:
+    app.kubernetes.io/name: ringdove
 spec:
   serviceName: ringdove-peers
+  # Keep this equal to the size of the running cluster. Do not remove it: `kubectl apply` would then set it to 1.
   replicas: 3
   # The cluster is founded when RINGDOVE_EXPECT nodes run. With pods started in order, the first would wait for ever.
   podManagementPolicy: Parallel
-  # Gives a restarted node time to catch up before a rolling update stops the next one.
-  minReadySeconds: 30
+  # A rolling update ignores the disruption budget, and would stop a pod while another one is down.
+  # So a change of this file restarts no pod: `replace-pods` beside it does that, with evictions.
+  updateStrategy:
+    type: OnDelete
+    # Removes the default that an existing StatefulSet has, which the API server refuses together with OnDelete.
+    rollingUpdate: null
   selector:
     matchLabels:
       app.kubernetes.io/name: ringdove
@@ -111,6 +118,9 @@ spec:
             # Keeps a node out of the cluster of another namespace, whose pod may have taken over an address that is still in DNS.
             - name: RINGDOVE_CLUSTER
               value: $(NAMESPACE)
+            # A pod that has lost its volume comes back at another address, and takes the place of the member of its name.
+            - name: RINGDOVE_REPLACE_BY_NAME
+              value: "true"
             # The names that HTTP clients may use, and that the certificate has.
             - name: RINGDOVE_HOSTS
               value: ringdove,ringdove.$(NAMESPACE),ringdove.$(NAMESPACE).svc,ringdove.$(NAMESPACE).svc.cluster.local,$(RINGDOVE_NAME).ringdove-peers
@@ -139,15 +149,22 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources:
-            requests: { cpu: 500m, memory: 1Gi }
+            # The key cache takes half of the memory limit. Without a limit it would take half of the machine's memory.
+            # The request equals the limit, so that a machine that is short of memory evicts other pods first.
+            requests: { cpu: 500m, memory: 2Gi }
+            limits: { memory: 2Gi }
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: pages, mountPath: /pages }
+            - { name: tmp, mountPath: /tmp }
             - { name: secret, mountPath: /etc/ringdove, readOnly: true }
       volumes:
         # The restore-detection file must be in memory, and not in a snapshot of the data.
         - name: pages
           emptyDir: { medium: Memory }
+        # For the temporary files of commands such as `verify`, `restore` and `import`, which can be large.
+        - name: tmp
+          emptyDir: {}
         - name: secret
           secret:
             secretName: ringdove
@@ -161,3 +178,34 @@ spec:
         resources:
           requests:
             storage: 10Gi
+---
+# After `kubectl scale`, applying this file with its old `replicas` would stop members that still have their data.
+# This policy refuses that, and leaves `kubectl scale` alone. It and its binding serve all namespaces, and need
+# Kubernetes 1.30 and the rights of a cluster administrator. Everything above also works without them.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: ringdove-replicas
+spec:
+  matchConstraints:
+    # The defaults are spelled out, or each `kubectl apply` would see a difference.
+    matchPolicy: Equivalent
+    namespaceSelector: {}
+    objectSelector:
+      matchLabels:
+        app.kubernetes.io/name: ringdove
+    resourceRules:
+      - { apiGroups: [apps], apiVersions: [v1], resources: [statefulsets], operations: [UPDATE], scope: "*" }
+  validations:
+    - expression: object.spec.replicas >= oldObject.spec.replicas
+      messageExpression: >-
+        'this change would stop members that may still have data; set `replicas: ' + string(oldObject.spec.replicas) +
+        '` in the manifest. To remove a node, run `ringdove apply leave` and then `kubectl scale`'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: ringdove-replicas
+spec:
+  policyName: ringdove-replicas
+  validationActions: [Deny]
