@@ -1,7 +1,8 @@
 """Checks the container files of tools/package without an engine.
 
 Each node runs as the files say (user, variables, mounts, probes), in a root directory and a network
-namespace of its own, with dnsmasq as its name server. This needs root, and leaves the machine as it was.
+namespace of its own, with dnsmasq as its name server. In the `api` scenarios a real Kubernetes control
+plane decides which pods run. This needs root, and leaves the machine as it was.
 
 Prints one line for each scenario, and the logs of the nodes if it fails.
 """
@@ -16,11 +17,13 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
+import commands
+import operations
 from bridge import IPV4, IPV6, Family, Network
 from image import CHECKOUT, Container
 from phases import Cluster, check_value, wait_until_healthy, write
 from platforms import Compose, Kubernetes, Platform, manifest
-from processes import run
+from processes import run, run_phases
 
 # In /run, which goes away with the namespace: removing these directories would reach into their bind mounts.
 HOME = Path("/run/containers")
@@ -61,6 +64,7 @@ def check_image() -> None:
         wait_until_healthy(alone)
         write(alone, "alone")
         check_value(alone, "alone")
+        commands.check_tools(alone, "/tmp")
         alone.stop()
 
 
@@ -70,17 +74,32 @@ def check_cluster(platform: type[Platform], families: list[Family]) -> None:
         phases = {"founding": cluster.found, "growth": cluster.grow, "move": cluster.move_one, "restart": cluster.restart_all}
         if len(families) > 1:
             phases["one family"] = cluster.lose_family
-        for name, phase in phases.items():
-            began = time.monotonic()
-            phase()
-            print(f"{name} {time.monotonic() - began:.0f} s", flush=True)
+        run_phases(phases)
         cluster.stop()
 
 
-OTHERS = {"build-context": check_build_context, "schemas": check_schemas, "image": check_image}
+def check_compose_commands() -> None:
+    with ExitStack() as cleanup:
+        commands.check_compose(Compose(HOME, BINARY, Network(HOME, [IPV4], cleanup), cleanup))
 
 
-def run_here(scenario: str, binary: Path) -> None:
+def check_with_api(scenario: str, release: str) -> None:
+    with ExitStack() as cleanup:
+        operator = operations.Operator(Kubernetes(HOME, BINARY, Network(HOME, [IPV4], cleanup), cleanup))
+        run_phases(operator.upgrade_phases(release) if scenario == "api-upgrade" else operator.phases())
+
+
+OTHERS = {
+    "build-context": check_build_context,
+    "schemas": check_schemas,
+    "image": check_image,
+    "commands-compose": check_compose_commands,
+}
+# These need etcd, kube-apiserver, kube-controller-manager and kubectl in PATH.
+WITH_API = ["api-operations", "api-upgrade"]
+
+
+def run_here(scenario: str, binary: Path, release: str) -> None:
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
     # The users of the containers must be able to read what this process creates.
     os.umask(0o022)
@@ -88,15 +107,17 @@ def run_here(scenario: str, binary: Path) -> None:
     shutil.copy(binary, BINARY)
     if scenario in CLUSTERS:
         check_cluster(*CLUSTERS[scenario])
+    elif scenario in WITH_API:
+        check_with_api(scenario, release)
     else:
         OTHERS[scenario]()
 
 
-def run_unshared(scenario: str, binary: Path, *, verbose: bool) -> bool:
+def run_unshared(scenario: str, binary: Path, release: str, *, verbose: bool) -> bool:
     """Runs a scenario in namespaces of its own, which take its mounts and devices with them."""
     began = time.monotonic()
     command = ["unshare", "--mount", "--net", sys.executable, "-B", __file__, "--unshared", str(binary), scenario]
-    result = subprocess.run(command, check=False, capture_output=True, text=True)
+    result = subprocess.run([*command, "--release", release], check=False, capture_output=True, text=True)
     passed = result.returncode == 0
     if verbose or not passed:
         print(result.stderr, file=sys.stderr, flush=True)
@@ -107,20 +128,23 @@ def run_unshared(scenario: str, binary: Path, *, verbose: bool) -> bool:
 
 
 def main() -> None:
-    known = [*OTHERS, *CLUSTERS]
+    known = [*OTHERS, *CLUSTERS, *WITH_API]
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=Path)
     parser.add_argument("scenarios", nargs="*", default=known, help=f"some of {', '.join(known)}; by default all")
     parser.add_argument("--verbose", action="store_true", help="also print the logs of scenarios that pass")
+    parser.add_argument("--release", default="HEAD", help="the commit with whose manifest api-upgrade begins")
+    parser.add_argument("--without-api", action="store_true", help="leave out the scenarios that need Kubernetes")
     parser.add_argument("--unshared", action="store_true", help=argparse.SUPPRESS)
     args = parser.parse_args()
     if unknown := [name for name in args.scenarios if name not in known]:
         parser.error(f"no scenario is called '{unknown[0]}'; there are: {', '.join(known)}")
     if args.unshared:
         (scenario,) = args.scenarios
-        run_here(scenario, args.binary)
+        run_here(scenario, args.binary, args.release)
         return
-    passed = [run_unshared(scenario, args.binary.resolve(), verbose=args.verbose) for scenario in args.scenarios]
+    scenarios = [name for name in args.scenarios if not (args.without_api and name in WITH_API)]
+    passed = [run_unshared(scenario, args.binary.resolve(), args.release, verbose=args.verbose) for scenario in scenarios]
     sys.exit(0 if all(passed) else 1)
 
 

@@ -2,6 +2,9 @@
 
 import http.client
 import json
+import os
+import shlex
+import shutil
 import ssl
 import subprocess
 import sys
@@ -24,22 +27,28 @@ def last_stage() -> dict[str, str]:
     return instructions
 
 
-def http_get(address: str, port: int, path: str, *, tls: bool, token: str = "") -> str | None:
-    """The body of the response if its status is 200. Like the kubelet, this does not check the certificate."""
+def http_request(address: str, port: int, path: str, *, tls: bool, token: str = "", put: str | None = None) -> tuple[int, str]:
+    """The status and the body of the response, or 0 and the error. Like the kubelet, this does not check the certificate."""
     connection = http.client.HTTPConnection(address, port, timeout=10)
     if tls:
-        context = ssl.create_default_context()
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
         connection = http.client.HTTPSConnection(address, port, timeout=10, context=context)
     try:
-        connection.request("GET", path, headers={"authorization": f"Bearer {token}"} if token else {})
+        connection.request("GET" if put is None else "PUT", path, put, {"authorization": f"Bearer {token}"} if token else {})
         response = connection.getresponse()
-        return response.read().decode() if response.status == 200 else None
-    except OSError:
-        return None
+        return response.status, response.read().decode()
+    except OSError as error:
+        return 0, repr(error)
     finally:
         connection.close()
+
+
+def http_get(address: str, port: int, path: str, *, tls: bool, token: str = "") -> str | None:
+    """The body of the response if its status is 200."""
+    status, body = http_request(address, port, path, tls=tls, token=token)
+    return body if status == 200 else None
 
 
 class Container:
@@ -54,8 +63,13 @@ class Container:
         self.env = dict(pair.split("=", 1) for pair in last_stage()["ENV"].split())
         self._node: subprocess.Popen[bytes] | None = None
         self._log = root.with_name(f"{self.name}.log")
-        for folder in ["usr", "dev", "proc", "etc"]:
-            (root / folder).mkdir(parents=True)
+        self._volumes: list[Path] = []
+        root.mkdir()
+        # A file system of its own, which can become read-only.
+        run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", root)
+        for folder in ["usr", "dev", "proc", "etc", "tmp"]:
+            (root / folder).mkdir()
+        (root / "tmp").chmod(0o1777)
         for folder in ["bin", "sbin", "lib", "lib64"]:
             (root / folder).symlink_to(f"usr/{folder}")
         run("mount", "--bind", "-o", "ro", "/usr", root / "usr")
@@ -70,12 +84,31 @@ class Container:
 
     def create(self, network: Network, host_names: str, resolver: str) -> None:
         """Does what an engine does for a new container: new addresses, /etc/hosts, resolv.conf and an empty /dev/shm."""
+        run("mount", "-o", "remount,rw", self.root)
+        while self._volumes:
+            run("umount", self._volumes.pop())
         self.interface = network.connect()
         own = "".join(f"{address} {host_names}\n" for address in self.interface.addresses)
         (self.root / "etc/hosts").write_text(f"127.0.0.1 localhost\n::1 localhost\n{own}")
         (self.root / "etc/resolv.conf").write_text(f"nameserver {network.name_server}\n{resolver}\n")
         run("umount", self.root / "dev/shm")
         run("mount", "-t", "tmpfs", "tmpfs", self.root / "dev/shm")
+
+    def mount(self, volume: Path, path: str) -> None:
+        """Mounts a directory until the next `create`."""
+        target = self.root / path.lstrip("/")
+        target.mkdir(exist_ok=True)
+        run("mount", "--bind", volume, target)
+        self._volumes.append(target)
+
+    def mount_like_image(self, volume: Path, path: str) -> None:
+        """Docker gives a new volume the owner and the mode that its mount point has in the image."""
+        if not volume.exists():
+            volume.mkdir()
+            original = self.root / path.lstrip("/")
+            shutil.copymode(original, volume)
+            os.chown(volume, original.stat().st_uid, original.stat().st_gid)
+        self.mount(volume, path)
 
     def command(self, *words: str) -> list[str]:
         variables = [f"{name}={value}" for name, value in {"PATH": PATH, **self.env}.items()]
@@ -88,7 +121,11 @@ class Container:
         result = subprocess.run(self.command(*words), check=False, capture_output=True, text=True)
         return result.stdout if result.returncode == 0 else None
 
-    def start(self) -> None:
+    def start(self, *, read_only: bool = False) -> None:
+        if read_only:
+            run("mount", "-o", "remount,ro", self.root)
+        # The scripts in stand-ins/ run their commands through this file.
+        self.root.with_name(f"{self.name}.exec").write_text(f'exec {shlex.join(self.command())} "$@"\n')
         assert not self.user.startswith(("0", "root")), "the node runs as root"
         words = json.loads(last_stage()["ENTRYPOINT"]) + json.loads(last_stage()["CMD"])
         with self._log.open("a") as log:
@@ -106,6 +143,13 @@ class Container:
         self._node.terminate()
         status = self._node.wait(PATIENCE)
         assert status == 0, f"{self.name} ended with {status}"
+        self.interface.remove()
+
+    def kill(self) -> None:
+        """Ends the node as a failure of its machine does."""
+        assert self._node
+        self._node.kill()
+        self._node.wait()
         self.interface.remove()
 
     def close(self) -> None:

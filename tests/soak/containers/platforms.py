@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import tempfile
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -34,6 +35,14 @@ class Platform(ABC):
         self.cleanup.callback(node.close)
         self.nodes.append(node)
         return node
+
+    def volume(self, name: str) -> Path:
+        """The directory of a volume that outlasts its containers."""
+        return self.home / f"{name}.volume"
+
+    def temporary(self) -> Path:
+        """A new directory, for a volume that lasts as long as one container."""
+        return Path(tempfile.mkdtemp(dir=self.home))
 
     def publish(self, nodes: list[Container]) -> None:
         """From now on, DNS has the current addresses of these nodes and no others."""
@@ -83,8 +92,14 @@ class Compose(Platform):
     def start(self, node: Container) -> None:
         # Docker's host name is the container ID, so the name of the service resolves only through DNS.
         node.create(self.network, os.urandom(6).hex(), "options ndots:0")
-        node.env |= self.service(node.name)["environment"]
-        node.start()
+        service = self.service(node.name)
+        node.env |= service["environment"]
+        for volume in service["volumes"]:
+            name, path = volume.split(":")
+            node.mount_like_image(self.volume(name), path)
+        for path in service["tmpfs"]:
+            node.mount_like_image(self.temporary() / "tmpfs", path)
+        node.start(read_only=service["read_only"])
 
     def records(self, node: Container) -> Iterator[tuple[str, str]]:
         aliases = self.service(node.name).get("networks", {}).get("default", {}).get("aliases", [])
@@ -113,8 +128,11 @@ class Kubernetes(Platform):
         (self.container,) = self.spec["containers"]
         self.secret = home / "cluster.secret"
         self.secret.touch(0o600)
-        self.secret.write_text(run(binary, "secret", "new"))
-        self.token = run(binary, "token", "new", "--role", "read", "--expires", "1d", "--secret-file", self.secret).strip()
+        self.use_secret(run(binary, "secret", "new"))
+
+    def use_secret(self, text: str) -> None:
+        self.secret.write_text(text)
+        self.token = run(self.binary, "token", "new", "--role", "write", "--expires", "1d", "--secret-file", self.secret).strip()
 
     def names(self) -> list[str]:
         return [f"ringdove-{at}" for at in range(self.stateful["replicas"])]
@@ -123,36 +141,40 @@ class Kubernetes(Platform):
         return [f"ringdove-{self.stateful['replicas'] + at}" for at in range(2)]
 
     def start(self, node: Container) -> None:
-        resolver = f"search {self.DOMAIN} svc.cluster.local cluster.local\noptions ndots:5"
-        node.create(self.network, f"{node.name}.{self.peers_name} {node.name}", resolver)
-        self.set_variables(node)
-        self.mount_volumes(node)
-        security = self.spec["securityContext"]
-        node.user = f"{security['runAsUser']}:{security['runAsGroup']}"
-        node.start()
+        self.start_pod(node, self.spec, self.volume(node.name))
 
-    def set_variables(self, pod: Container) -> None:
+    def start_pod(self, pod: Container, spec: Any, data: Path) -> None:
+        """Starts a pod of this specification, whose volume claim is bound to `data`."""
+        resolver = f"search {self.DOMAIN} svc.cluster.local cluster.local\noptions ndots:5"
+        pod.create(self.network, f"{pod.name}.{self.peers_name} {pod.name}", resolver)
+        (container,) = spec["containers"]
+        self.set_variables(pod, container)
+        self.mount_volumes(pod, spec, data)
+        security = spec["securityContext"]
+        pod.user = f"{security['runAsUser']}:{security['runAsGroup']}"
+        pod.start(read_only=container["securityContext"]["readOnlyRootFilesystem"])
+
+    def set_variables(self, pod: Container, container: Any) -> None:
         primary = pod.interface.addresses[0]
         fields = {"metadata.name": pod.name, "metadata.namespace": self.NAMESPACE, "status.podIP": primary}
-        for variable in self.container["env"]:
+        for variable in container["env"]:
             value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             pod.env[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda found: pod.env[found[1]], value)
 
-    def mount_volumes(self, pod: Container) -> None:
-        group = self.spec["securityContext"]["fsGroup"]
-        volumes = {volume["name"]: volume for volume in self.spec["volumes"]}
-        for mount in self.container["volumeMounts"]:
-            path = pod.root / mount["mountPath"].lstrip("/")
+    def mount_volumes(self, pod: Container, spec: Any, data: Path) -> None:
+        group = spec["securityContext"]["fsGroup"]
+        volumes = {volume["name"]: volume for volume in spec["volumes"]}
+        for mount in spec["containers"][0]["volumeMounts"]:
             volume = volumes.get(mount["name"], {})
-            if "emptyDir" in volume:
-                shutil.rmtree(path)
+            path = self.temporary() if "emptyDir" in volume or "secret" in volume else data
             path.mkdir(exist_ok=True)
             os.chown(path, 0, group)
-            path.chmod(0o2775)
+            path.chmod(0o2777 if "emptyDir" in volume else 0o2775)
             if "secret" in volume:
                 secret = Path(shutil.copy(self.secret, path))
                 os.chown(secret, 0, group)
                 secret.chmod(volume["secret"]["defaultMode"])
+            pod.mount(path, mount["mountPath"])
 
     def records(self, node: Container) -> Iterator[tuple[str, str]]:
         is_single_stack = self.peers.get("ipFamilyPolicy", "SingleStack") == "SingleStack"
