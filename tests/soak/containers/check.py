@@ -59,11 +59,22 @@ def check_image() -> None:
     with ExitStack() as cleanup:
         alone = Container(HOME / "alone", BINARY)
         cleanup.callback(alone.close)
-        alone.create(Network(HOME, [IPV4], cleanup), "alone", "")
+        network = Network(HOME, [IPV4], cleanup)
+        alone.create(network, "alone", "")
         alone.start()
         wait_until_healthy(alone)
         write(alone, "alone")
         check_value(alone, "alone")
+        commands.check_demo(alone)
+        alone.stop()
+        # The `docker run` of the manual, whose node does not listen on loopback.
+        alone.create(network, "alone", "")
+        variables = re.findall(r"--env (\w+)=(\S+)", (CHECKOUT / "src/docs/operating.md").read_text())
+        alone.env |= {name: value.replace("10.0.0.1", alone.interface.addresses[0]) for name, value in variables}
+        # The other seeds of the manual do not exist here.
+        del alone.env["RINGDOVE_SEEDS"]
+        alone.start()
+        wait_until_healthy(alone)
         commands.check_tools(alone, "/tmp")
         alone.stop()
 

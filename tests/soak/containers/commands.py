@@ -3,8 +3,9 @@
 import re
 import shutil
 import subprocess
+import sys
 
-from image import Container
+from image import Container, http_get
 from phases import Cluster, check_value
 from platforms import Compose, Platform
 from processes import eventually, run, run_phases
@@ -47,6 +48,15 @@ def check_tools(node: Container, directory: str) -> None:
     ringdove(f"import {directory}/backup --skip-existing")
     assert ringdove("get tools-key") == "kept"
     run(*node.command("rm", "--recursive", f"{directory}/backup", f"{directory}/trial"))
+
+
+def check_demo(container: Container) -> None:
+    address = container.interface.addresses[0]
+    with subprocess.Popen(container.command("ringdove", "demo", "--web", "--listen", "0.0.0.0:7480"), stdout=sys.stderr) as demo:
+        try:
+            eventually("the demo answers from outside", lambda: http_get(address, 7480, "/demo", tls=False) is not None)
+        finally:
+            demo.terminate()
 
 
 def check_compose(platform: Compose) -> None:
