@@ -130,13 +130,15 @@ impl Store {
         };
         let least = u64::from(longest) / MIN_PASS_SEGMENT_DIVISOR;
         let at_once = (log / PASS_LOG_DIVISOR).max(least).min(log / 4).min(most);
+        // Moving siblings one segment at a time rewrites their entry in each pass, and may never gain anything.
+        let fewest = if self.is_stalled() && !self.lacks_space() { 2 } else { 1 };
         let (mut victims, mut bytes) = (Vec::new(), 0);
         for (file, part) in ranked {
             bytes += u64::from(file.len);
             // Segments that are mostly garbage need little copying, so a pass may take more of
             // them.
             let limit = if part >= CHEAP_PER_MILLE { most } else { at_once };
-            if bytes > limit && !victims.is_empty() {
+            if bytes > limit && victims.len() >= fewest {
                 break;
             }
             victims.push(file.number);
