@@ -38,6 +38,18 @@ fn no_key_is_lost_if_each_disk_is_wiped_as_soon_as_the_last_node_is_ready() {
 }
 
 #[test]
+fn a_node_that_has_left_is_not_ready() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let leave = ProposedChange::Leave { member: "n2".to_owned(), lost: false };
+    block_on(cluster.client(0).apply(vec![leave])).unwrap();
+    eventually("it has left", || match cluster.http(2, "GET /health/ready?verbose", "") {
+        it if it.status == 503 && it.text().contains("has left its cluster") => Ok(()),
+        it => Err(it.text()),
+    });
+    assert_eq!(cluster.http(2, "GET /health/live", "").status, 200);
+}
+
+#[test]
 fn a_wiped_node_serves_and_is_live_but_not_ready_until_it_has_its_data() {
     let mut cluster = Cluster::start(&[1, 1, 1]);
     put(&cluster.client(0), "k", "v", Level::All);
@@ -51,7 +63,7 @@ fn a_wiped_node_serves_and_is_live_but_not_ready_until_it_has_its_data() {
     assert_eq!(cluster.http(2, "GET /health/live", "").status, 200);
     let ready = cluster.http(2, "GET /health/ready?verbose", "");
     let checks = ready.text();
-    assert!(checks.contains("[-] data: this node replaces a lost member"), "{checks}");
+    assert!(checks.contains("[-] data: this node replaces missing replicas"), "{checks}");
     assert_eq!(ready.status, 503);
     assert_eq!(cluster.http(0, "GET /health/ready", "").status, 200);
     let metrics = cluster.http(0, "GET /metrics", "").text();

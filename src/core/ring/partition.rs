@@ -113,6 +113,14 @@ impl Partition {
         self.row.contains(&member) || self.before().iter().any(|set| set.contains(&member))
     }
 
+    /// Whether a member is to become a replica, or has become one and is still catching up.
+    pub fn awaits(&self, member: MemberNumber) -> bool {
+        let is_planned = self.goal.as_ref().is_some_and(|goal| goal.contains(&member));
+        self.incoming() == Some(member)
+            || self.settling().is_some_and(|(settling, _)| settling == member)
+            || is_planned && !self.row.contains(&member)
+    }
+
     /// Whether writes are sent to a member, because it is a replica or an incoming one.
     pub fn is_sent(&self, member: MemberNumber) -> bool {
         self.row.contains(&member) || self.incoming() == Some(member)

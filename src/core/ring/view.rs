@@ -79,7 +79,9 @@ impl View {
         self.ring.members.iter().rfind(|member| {
             let is_earlier = member.name == me.name && member.since < me.since
                 || earlier_ids.contains(&member.id);
-            is_earlier && !self.is_up(member.number) && holds(Rule::ReadyWithData)
+            // A rumour that a replaced member is alive may outlast its process.
+            let is_down = member.leaving && member.became(me) || !self.is_up(member.number);
+            is_earlier && is_down && holds(Rule::ReadyWithData)
         })
     }
 

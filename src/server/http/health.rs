@@ -148,6 +148,8 @@ async fn ready(context: &NodeContext) -> Vec<Check> {
 fn serving(context: &NodeContext, gauges: &[Option<ShardGauges>]) -> Vec<Check> {
     let ring = if !context.is_serving() {
         Err("this node is in no cluster yet".to_owned())
+    } else if context.view().is_some_and(|view| view.ring.member(view.me).is_none()) {
+        Err("this node has left its cluster".to_owned())
     } else if context.is_in_place_of_member.load(Ordering::Relaxed) {
         Err("this node is a cluster of its own, in the place of a member of another".to_owned())
     } else if gauges.iter().flatten().any(|shard| shard.is_returning) {

@@ -6,7 +6,7 @@ use ringdove::ring::{BucketPolicy, Level, SLOTS};
 use ringdove::wire::gossip::DiskSpace;
 use ringdove::wire::{ChangeSet, ProposedChange};
 
-use super::changes::{ask, change, five, held, leave, number, ring, settle};
+use super::changes::{ask, change, five, held, leave, number, ring, settle, some_report};
 use super::net::{Net, finding};
 
 /// The text of a plan's warning with this code.
@@ -81,10 +81,10 @@ fn a_forced_epoch_has_a_plan_that_says_what_it_gives_up() {
 #[test]
 fn a_disk_that_is_too_small_is_named_before_the_change_and_while_it_waits() {
     let mut net = five(3);
-    // Each of the four that stay gets 150 MiB more.
-    set_room(&mut net, 170);
+    // Each of the four that stay gets 150 MiB more, and keeps more free then.
+    set_room(&mut net, 210);
     assert_eq!(warning(&net, vec![leave("n5", false)], "disk-too-small"), None);
-    set_room(&mut net, 130);
+    set_room(&mut net, 160);
     let text = warning(&net, vec![leave("n5", false)], "disk-too-small").expect("a warning");
     assert!(["n1", "n2", "n3", "n4"].iter().all(|name| text.contains(name)), "{text}");
     assert!(!text.contains("n5"), "{text}");
@@ -93,14 +93,21 @@ fn a_disk_that_is_too_small_is_named_before_the_change_and_while_it_waits() {
     change(&mut net, 0, &[leave("n5", false)]).expect("decided");
     net.run(5.0);
     assert!(finding(&net, 0, "disk-too-small").is_some());
+    let share = usize::from(SLOTS) * 3 / 5;
+    let leaver = number(&net, "n5");
+    for _ in 0..10 {
+        some_report(&mut net, |report| report.first.number() < SLOTS / 2);
+        net.run(0.5);
+    }
+    assert!(held(ring(&net, 0), leaver) < share - 1_000, "a part has moved");
     set_room(&mut net, 0);
     let waits = finding(&net, 0, "no-room").expect("a finding");
     assert!(waits.grade == "bad" && waits.next.contains("ringdove abort"), "{waits:?}");
 
     change(&mut net, 0, &[ProposedChange::Abort]).expect("decided");
     settle(&mut net, 0);
-    let back = held(ring(&net, 0), number(&net, "n5"));
-    assert!(back.abs_diff(usize::from(SLOTS) * 3 / 5) < 200, "n5 has {back} slots");
+    let back = held(ring(&net, 0), leaver);
+    assert!(back.abs_diff(share) < 200, "n5 has {back} slots");
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Machines that come back empty: whom they replace, what they inherit, and when they are ready.
 
+use ringdove::control::Ask;
 use ringdove::ring::{Member, NodeId};
 use ringdove::wire::ProposedChange;
 
-use super::changes::{change, five, leave, ring, settle};
+use super::changes::{ask, change, five, leave, ring, settle};
 use super::net::{Net, finding, seconds};
 
 /// Why a member is not ready, if it is not.
@@ -43,7 +44,7 @@ fn a_wiped_node_is_ready_only_once_all_its_partitions_are_whole_again() {
     await_admission(&mut net, 3);
     net.run(60.0);
     let why = unready(&net, 3).expect("its shards have copied nothing");
-    assert!(why.starts_with("this node replaces a lost member"), "{why}");
+    assert!(why.starts_with("this node replaces missing replicas, and has yet to copy"), "{why}");
     assert!([0, 1, 2, 4].iter().all(|place| unready(&net, *place).is_none()));
     let status = net.machine(0).status_part().sentences.join(" ");
     assert!(status.contains("lost data is being copied again"), "{status}");
@@ -177,4 +178,56 @@ fn a_new_member_that_is_heard_before_its_ring_is_not_called_a_stranger_afterward
     net.cut.clear();
     assert!(net.run_until(seconds(20.0), |net| ring(net, late).members.len() == 6));
     assert_eq!(finding(&net, late, "not-a-member"), None);
+}
+
+#[test]
+fn nodes_that_join_after_a_forced_epoch_are_ready_only_with_their_copies() {
+    let mut net = Net::cluster(10, 3);
+    net.run(10.0);
+    (1..3).for_each(|place| net.wipe(place));
+    net.run(30.0);
+    ask(&mut net, 0, Ask::Force { left: vec!["n1".to_owned()] }).expect("forced");
+    for place in 1..3 {
+        net.start(place);
+        await_admission(&mut net, place);
+    }
+    net.kill(2);
+    net.start(2);
+    net.run(10.0);
+    assert_eq!([0, 1, 2].map(|place| unready(&net, place).is_some()), [false, true, true]);
+    settle(&mut net, 0);
+    net.run(5.0);
+    assert_eq!([0, 1, 2].map(|place| unready(&net, place)), [None, None, None]);
+}
+
+#[test]
+fn only_the_new_member_is_unready_while_an_operator_replaces_one_that_is_down() {
+    let mut net = five(11);
+    change(&mut net, 0, &[ProposedChange::Manual(true)]).expect("decided");
+    net.kill(3);
+    let new = net.add(&[0]);
+    net.start(new);
+    await_admission(&mut net, new);
+    net.run(40.0);
+    assert_eq!(unready(&net, new), None);
+    let with = Some("n6".to_owned());
+    let replace = ProposedChange::Replace { member: "n4".to_owned(), zone: None, with, lost: true };
+    change(&mut net, 0, &[replace]).expect("decided");
+    net.run(5.0);
+    assert!(unready(&net, new).is_some());
+    assert!([0, 1, 2, 4].iter().all(|place| unready(&net, *place).is_none()));
+    settle(&mut net, new);
+    assert_eq!(unready(&net, new), None);
+}
+
+#[test]
+fn a_wiped_node_with_another_name_is_not_ready_beside_its_former_self() {
+    let mut net = five(12);
+    net.wipe(3);
+    net.nodes[3].config.name = "hal".to_owned();
+    net.start(3);
+    await_admission(&mut net, 3);
+    net.run(20.0);
+    let why = unready(&net, 3).expect("the member at its address is down");
+    assert!(why.contains("beside an earlier member n4"), "{why}");
 }

@@ -133,6 +133,10 @@ impl Core {
     /// Why a node may not join, if it may not.
     fn objection(&self, joiner: &Joiner) -> Option<JoinRefusal> {
         let Phase::Member(members) = &self.phase else { return None };
+        let later_members = self.me.state.former.as_ref().map_or(&[][..], |it| &it.later_members);
+        if joiner.original.is_some_and(|id| later_members.contains(&id)) {
+            return Some(JoinRefusal::RolledBack);
+        }
         let FounderInfo { id, addr, .. } = joiner.card;
         let others = || members.others.values().filter(|known| known.id != id);
         // A member on the node's machine reaches its loopback address, but the others do not.
@@ -187,8 +191,12 @@ impl Core {
     pub(in crate::control) fn refused_joiners(
         &self,
     ) -> impl Iterator<Item = (&FounderInfo, JoinRefusal)> {
-        let is_about_address =
-            |why: &JoinRefusal| !matches!(why, JoinRefusal::ClusterName | JoinRefusal::Namesake);
+        let is_about_address = |why: &JoinRefusal| {
+            !matches!(
+                why,
+                JoinRefusal::ClusterName | JoinRefusal::Namesake | JoinRefusal::RolledBack
+            )
+        };
         let refusal = move |id| self.join_refusal(id).filter(is_about_address);
         self.present_joiners()
             .filter_map(move |joiner| Some((&joiner.card, refusal(joiner.card.id)?)))

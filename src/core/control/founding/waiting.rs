@@ -226,6 +226,9 @@ impl Survey<'_> {
                 self.me.config.name,
                 MISSING_AFTER.as_secs()
             ),
+            Obstacle::Refused(_, JoinRefusal::RolledBack) => {
+                "the cluster was rolled back to backups from before this node joined".into()
+            }
             Obstacle::Refused(hello, JoinRefusal::Other) => {
                 format!("{} does not admit this node", shown(&hello.card))
             }
@@ -278,6 +281,10 @@ impl Survey<'_> {
             }
             Obstacle::Refused(_, JoinRefusal::Namesake) => {
                 "if both are meant to run, give this node another --name".into()
+            }
+            Obstacle::Refused(_, JoinRefusal::RolledBack) => {
+                "start it with an empty data directory, or with --restored to mix its later writes in"
+                    .into()
             }
             Obstacle::TwoClusters(first, _) => format!("correct the seeds, or {}", ask(first)),
             Obstacle::SameId(_) => "start it with an empty one".into(),

@@ -24,6 +24,8 @@ use crate::control::core::{Core, Phase};
 use crate::control::event::{Effect, Now, Outcome};
 use crate::control::gossip::{Membership, RemoteMember};
 use crate::control::register::Output;
+use crate::control::ring_analysis::shares::{is_staged, shares};
+use crate::ring::planner::ideal;
 use crate::ring::steps::{SettingChange, apply_changes};
 use crate::ring::{Epoch, Member, MemberNumber, NodeId, Ring};
 use crate::wire::control::{ChangeRequest, ControlMessage};
@@ -394,13 +396,24 @@ impl ChangeRequests {
     }
 }
 
-/// Whether a running member is leaving, and another has no room for more. Cancelling the remaining
-/// steps would leave that disk as full as it is, so the replicas that have moved must return.
+/// Whether a running member is leaving, and another has no room because it holds more than its share.
+/// Cancelling the remaining steps would leave that disk as full as it is, so the replicas that have moved
+/// must return.
 fn has_leave_filled_a_disk(core: &Core) -> bool {
     let Phase::Member(members) = &core.phase else { return false };
-    let all = || members.ring.members.iter();
-    all().any(|it| it.leaving && members.is_up(it.number))
-        && all().any(|it| !it.leaving && members.lacks_room(it.number))
+    let mut ring = Ring::clone(&members.ring);
+    // Rebalancing would also give a share to members that wait for an operator.
+    if !ring.members.iter().any(|it| it.leaving && members.is_up(it.number))
+        || ring.members.iter().any(|it| !it.leaving && is_staged(&ring, it))
+    {
+        return false;
+    }
+    ring.members.iter_mut().for_each(|it| it.leaving &= !members.is_up(it.number));
+    let held = shares(&ring);
+    ring.members.iter().zip(ideal(&ring)).any(|(member, fair)| {
+        let slots = held.get(&member.number).copied().unwrap_or(0);
+        members.lacks_room(member.number) && f64::from(slots) > fair
+    })
 }
 
 /// Fails if a member that is not among those `left` still answers.

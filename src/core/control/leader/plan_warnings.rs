@@ -100,7 +100,7 @@ impl Forecast<'_> {
     fn disk_too_small(&self, after: &Ring) -> Option<String> {
         let disks = small_disks(self.ring, after, self.spaces).into_iter().map(|disk| {
             format!(
-                "{} (about {} to copy, room for {})",
+                "{} (needs about {}, has room for {})",
                 name(self.ring, disk.member),
                 size(disk.needed_bytes),
                 size(disk.room_bytes)

@@ -70,7 +70,7 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
         ],
         Problem::DiskTooSmall { name, needed_bytes, room_bytes } => [
             format!(
-                "{name} has about {} left to copy, and room for {}.",
+                "{name} needs about {} for what it has yet to copy, and has room for {}.",
                 size(*needed_bytes),
                 size(*room_bytes)
             ),

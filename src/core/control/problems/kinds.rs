@@ -170,6 +170,8 @@ pub(in crate::control) enum Problem {
     Overweight { names: Vec<String>, zone: String, share: String, by_weight: String },
     /// A member has room for less than it has yet to copy.
     DiskTooSmall { name: String, needed_bytes: u64, room_bytes: u64 },
+    /// Restored members wait, because a rollback would be a mixture. One of them has this address.
+    RollbackWaits { at: SocketAddr },
     /// This share of the keys was only on members that are lost.
     NoReplicaLeft { share: String, names: Vec<String> },
     /// The policies of these buckets need more replicas than some partitions have.
@@ -322,6 +324,7 @@ impl Problem {
             Problem::LittleData { .. } => "little-data",
             Problem::Overweight { .. } => "overweight",
             Problem::DiskTooSmall { .. } => "disk-too-small",
+            Problem::RollbackWaits { .. } => "rollback-waits",
             Problem::NoReplicaLeft { .. } => "no-replica-left",
             Problem::PolicyNotMet { .. } => "policy-not-met",
             Problem::LeavingNeeded { .. } => "leaving-needed",
@@ -430,6 +433,7 @@ impl Problem {
             | Problem::CatchingUp { .. }
             | Problem::LeavingNeeded { .. }
             | Problem::RetiredActors { .. }
+            | Problem::RollbackWaits { .. }
             | Problem::NoReplicaLeft { .. }
             | Problem::FewReplicas { .. }
             | Problem::FewWritable { .. } => Severity::Bad,

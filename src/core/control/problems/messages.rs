@@ -217,6 +217,11 @@ impl Problem {
                     .effect("It runs on a copy of the data directory, and is ignored.")
                     .remedy("Restart the second process: it rejoins with a new node ID.")
             }
+            Problem::RollbackWaits { at } => {
+                Words::fact("Restored members wait, because others have joined since their backups.")
+                    .effect("Only a part of the keys would go back.")
+                    .remedy(format!("For the choices: `ringdove doctor --endpoint {}`.", shell::addr(*at)))
+            }
             Problem::NotAMember { node } => {
                 Words::fact(format!("{node} is not a member, but sends heartbeats. It is ignored."))
                     .remedy("If it was removed, stop it, or start it with --restored to rejoin.")
@@ -527,7 +532,9 @@ fn stalled(partitions: &str, one: bool, stall: &Stall) -> Words {
             "{partitions} cannot finish rebalancing: the disk of {name} has no room for more."
         ))
         .effect("The space that is left is kept for clients' writes.")
-        .remedy("Free some space there, or add a node. To cancel the change: `ringdove abort`."),
+        .remedy(format!(
+            "Free some space, or add a node. Or `ringdove abort`, or `ringdove apply leave {name}`."
+        )),
         Stall::Paused => Words::fact(format!(
             "{partitions} {} because rebalancing is paused.",
             verb("waits", "wait")

@@ -60,6 +60,7 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
                 JoinRefusal::Unreachable
                 | JoinRefusal::ClusterName
                 | JoinRefusal::Namesake
+                | JoinRefusal::RolledBack
                 | JoinRefusal::Other => "does not lead to it from here",
             };
             let (state, effect) = match is_member {

@@ -87,6 +87,7 @@ fn samples() -> Vec<Problem> {
             remedies: vec!["start all nodes with the same --secret-file".to_owned()],
         }),
         Problem::OtherSecret { name: name.clone(), addr },
+        Problem::RollbackWaits { at: "10.0.0.1:7400".parse().expect("an address") },
         Problem::Restored {
             waits: "this node was restored; waiting for b and c".to_owned(),
             next: "Start b and c.".to_owned(),

@@ -91,6 +91,16 @@ impl Succession {
         self.recent.base(core).filter(|_| core.is_successor())
     }
 
+    /// What an intact member says while the restored ones wait, because their rollback would be a mixture.
+    pub(in crate::control) fn waiting_rollback(&self, core: &Core, ring: &Ring) -> Option<Problem> {
+        if quorum(ring, |id| !self.recent.is_superseded(core, id)) {
+            return None;
+        }
+        self.recent.mixture(core, ring)?;
+        let restored = self.recent.nodes.values().find(|it| it.past.backup_epoch.is_some())?;
+        Some(Problem::RollbackWaits { at: restored.card.addr })
+    }
+
     /// Whether this node stays out of its cluster because its predecessor may still run.
     fn is_held(&self) -> bool {
         matches!(self.predecessor.clearance, Clearance::Held(_))
@@ -500,8 +510,10 @@ impl Succession {
         }
         let unnamed = names(there.difference(&left).collect());
         if !unnamed.is_empty() {
-            return Err(RingRequest::Force
-                .refused(format!("{unnamed} answers"), "name it among those left, or stop it"));
+            return Err(RingRequest::Force.refused(
+                format!("{unnamed} answers"),
+                "stop it and try again after 15 s, or name it among those left",
+            ));
         }
         if let Some(FounderInfo { name, addr, .. }) = self.member_to_force(core, base) {
             return Err(RingRequest::Force.refused(
@@ -574,7 +586,7 @@ impl Succession {
                 percent(mixture.slots)
             );
             let next = format!(
-                "For a whole rollback, stop {later}, run {}, and start them empty. To accept the mixture, \
+                "For a whole rollback, stop {later}, run {}, and start {later} with no data. To accept the mixture, \
                  run {command}.",
                 force(own, restored.map(called).collect())
             );

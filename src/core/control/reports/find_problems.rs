@@ -112,6 +112,11 @@ impl Control {
             // This node's ring has been replaced, so none of its other problems can be fixed.
             return found;
         }
+        if let Some(problem) = self.succession.waiting_rollback(&self.core, &ring) {
+            // The usual advice on members that are down would exclude the restored ones.
+            found.push(problem.of(Subject::Node));
+            return found;
+        }
         found.extend(
             self.succession.other_lineage(&self.core).map(|problem| problem.of(Subject::Node)),
         );

@@ -7,7 +7,7 @@ use crate::control::Control;
 use crate::control::core::Phase;
 use crate::control::gossip::Membership;
 use crate::control::ring_analysis::member_names::counted;
-use crate::ring::{MemberNumber, Ring, Roster, RosterEntry, View};
+use crate::ring::{Member, MemberNumber, Partition, Ring, Roster, RosterEntry, View};
 use crate::wire::PROTOCOL_REDIS_DISCOVERY;
 
 /// For how long a node still counts as full after it last was. A node at its limit has room
@@ -48,22 +48,34 @@ impl Control {
     /// Why the next node must not be stopped yet, if this one is taking the place of a lost member in
     /// this view.
     pub fn unfinished_replacement(&self, view: &View) -> Option<String> {
-        let earlier_ids = self.core.me.state.former.as_ref().map_or(&[][..], |it| &it.ids);
-        let old = view.predecessor(earlier_ids)?;
-        if !old.leaving {
-            let new = self.id();
+        let state = &self.core.me.state;
+        let earlier_ids = state.former.as_ref().map_or(&[][..], |it| &it.ids);
+        let ring = &view.ring;
+        let me = ring.member(view.me)?;
+        let is_at_my_address =
+            |it: &&Member| it.addr == me.addr && it.since < me.since && !view.is_up(it.number);
+        let by_address =
+            || ring.members.iter().rfind(is_at_my_address).filter(|_| state.is_filling);
+        let old = view.predecessor(earlier_ids).or_else(by_address);
+        if let Some(old) = old.filter(|old| !old.leaving) {
             return Some(format!(
                 "this node has joined beside an earlier member {}, which is down; unless that will \
-                 return, run `ringdove apply replace {} {new}`",
-                old.name, old.id
+                 return, run `ringdove apply replace {} {}`",
+                old.name, old.id, me.id
             ));
         }
-        let partitions = view.ring.partitions.iter().filter(|at| at.relies_on(old.number));
-        let paused = if view.ring.paused { "; rebalancing is paused" } else { "" };
-        Some(format!(
-            "this node replaces a lost member, and {} a replica{paused}",
-            counted(partitions.count() as u64, "partition still lacks", "partitions still lack")
-        ))
+        // Older members also take over from a lost one. But if they failed the probe, no node might be left.
+        let restores = |at: &Partition| at.awaits(view.me) && lacks_replica(view, at);
+        if old.is_none() && !(state.is_filling && ring.partitions.iter().any(restores)) {
+            return None;
+        }
+        let left = ring.partitions.iter().filter(|at| at.awaits(view.me)).count() as u64;
+        let state = match left {
+            0 => "waits for the old member to leave the ring".to_owned(),
+            _ => format!("has yet to copy {}", counted(left, "partition", "partitions")),
+        };
+        let paused = if ring.paused { "; rebalancing is paused" } else { "" };
+        Some(format!("this node replaces missing replicas, and {state}{paused}"))
     }
 
     /// The ring and the state of its members; `None` while this node is not a member.
@@ -98,4 +110,17 @@ fn entry(members: &Membership, number: MemberNumber, has_quorum: impl Fn() -> bo
         takes_writes: stores_writes && !known.keys_full && !is_worse_off,
         serves_redis: tells && !known.redis_off,
     }
+}
+
+/// Whether a partition has fewer whole replicas than it is to get, or has one that is down for good.
+fn lacks_replica(view: &View, at: &Partition) -> bool {
+    let is_gone = |it: &MemberNumber| {
+        view.ring.member(*it).is_none_or(|member| member.leaving) && !view.is_up(*it)
+    };
+    let whole = match at.settling() {
+        Some(_) => at.before().last().unwrap_or(&at.row),
+        None => &at.row,
+    };
+    let wanted = at.goal.as_ref().map_or_else(|| at.heading().len(), Vec::len);
+    whole.len() < wanted || whole.iter().any(is_gone)
 }

@@ -19,6 +19,9 @@ use crate::wire::gossip::DiskSpace;
 /// A member that zones give more than this many times its share by weight needs a larger disk than the others.
 const OVERWEIGHT_FACTOR: f64 = 1.5;
 
+/// The most that the reserve and the headroom of a shard grow through longer segments.
+const SEGMENT_GROWTH_KIB_MAX: u64 = 256 << 10;
+
 /// The ring as it will be once all its changes are complete.
 pub(in crate::control) fn at_rest(ring: &Ring) -> Ring {
     let mut last = ring.clone();
@@ -33,7 +36,7 @@ pub(in crate::control) fn at_rest(ring: &Ring) -> Ring {
     last
 }
 
-/// A member that has less room than the data that it has yet to copy.
+/// A member that has less room than it needs for the data that it has yet to copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::control) struct SmallDisk {
     pub member: MemberNumber,
@@ -63,7 +66,9 @@ pub(in crate::control) fn small_disks(
         let complete = held(*member) - incoming(*member);
         let gained = after.get(member)?.saturating_sub(complete);
         let copied = (space.used_kib as f64 - size(complete)).clamp(0.0, size(incoming(*member)));
-        let needed_kib = (size(gained) - copied) as u64;
+        let data_kib = (size(gained) - copied) as u64;
+        // The headroom grows with the data, and so do the segments that a store keeps room for.
+        let needed_kib = data_kib + data_kib / 20 + (data_kib / 4).min(SEGMENT_GROWTH_KIB_MAX);
         (needed_kib > space.room_kib).then(|| SmallDisk {
             member: *member,
             needed_bytes: needed_kib.saturating_mul(1 << 10),

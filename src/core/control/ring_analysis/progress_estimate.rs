@@ -71,7 +71,7 @@ impl ProgressEstimate {
         let outlook = if self.running_since.is_none() {
             "paused".to_owned()
         } else if is_stuck {
-            "no estimate while it waits for members that are down".to_owned()
+            "no estimate while it waits for members that are down or have no room".to_owned()
         } else if let Some(outlook) = by_bytes {
             outlook
         } else if done == 0 {
@@ -161,7 +161,8 @@ mod tests {
         assert!(adopt(&ring, 9_999, 0).starts_with("0 of "), "the next one counts from zero");
         let stuck = seen.sentence(Duration::from_secs(9_999), true, None).expect("it rebalances");
         assert!(
-            stuck.ends_with("no estimate while it waits for members that are down."),
+            stuck
+                .ends_with("no estimate while it waits for members that are down or have no room."),
             "{stuck}"
         );
     }

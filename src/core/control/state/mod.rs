@@ -173,6 +173,10 @@ pub struct ControlState {
     /// empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster_name: String,
+    /// Whether this node has joined, and has not yet received its first share of the data. Not
+    /// serialized while false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_filling: bool,
 }
 
 /// What a node remembers of earlier IDs.
@@ -204,6 +208,10 @@ pub struct Former {
     /// The epoch of the ring in the backup or copy that the data came from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_epoch: Option<Epoch>,
+    /// The members that had joined after that backup, and without which the cluster was founded anew.
+    /// Their data would undo a part of the rollback.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub later_members: Vec<NodeId>,
 }
 
 /// The member whose data a restored or copied directory has.
@@ -272,6 +280,7 @@ impl ControlState {
             former: None,
             protocol: 0,
             cluster_name: String::new(),
+            is_filling: false,
         }
     }
 
@@ -410,7 +419,16 @@ impl ControlState {
     pub(super) fn settled(&mut self) {
         if let Some(former) = &mut self.former {
             let ids = std::mem::take(&mut former.ids);
-            *former = Former { ids, sure: true, ..Former::default() };
+            let mut later_members = std::mem::take(&mut former.later_members);
+            if let (Some(ring), Some(base), Some(backup_epoch)) =
+                (&self.ring, &former.ring, former.backup_epoch)
+                && ring.lineage > base.lineage
+            {
+                let is_left_out =
+                    |it: &&Member| it.since > backup_epoch && ring.member_by_id(it.id).is_none();
+                later_members.extend(base.members.iter().filter(is_left_out).map(|it| it.id));
+            }
+            *former = Former { ids, later_members, sure: true, ..Former::default() };
         }
     }
 
@@ -456,8 +474,14 @@ impl ControlState {
 
     /// Copies the register's durable state into this one.
     pub fn keep(&mut self, kept: &Kept) {
+        let was_filling = self.is_filling || self.ring.is_none();
         self.ring = kept.ring.as_deref().cloned();
-        if self.ring.is_some() {
+        if let Some(ring) = &self.ring {
+            let lacks_share = |me: &Member| {
+                ring.partitions.iter().any(|at| at.awaits(me.number))
+                    || !ring.partitions.iter().any(|at| at.row.contains(&me.number))
+            };
+            self.is_filling = was_filling && ring.member_by_id(self.id).is_some_and(lacks_share);
             self.settled();
         }
         self.votes.clone_from(&kept.votes);

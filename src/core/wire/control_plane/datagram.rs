@@ -229,6 +229,8 @@ pub enum JoinRefusal {
     Taken,
     /// The node would replace the member of its name, which has not been down for long.
     Namesake,
+    /// The cluster has gone back to backups from before the node joined, and the node has its later data.
+    RolledBack,
     /// A reason of a later release.
     #[serde(other)]
     Other,

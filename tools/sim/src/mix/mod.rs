@@ -312,6 +312,8 @@ impl Mix {
                 *weight = 0.0;
             }
         }
+        // The network never heals before the last node is ready, and a copy must still get through.
+        mix.conditions.loss = mix.conditions.loss.min(0.05);
         // A write that only one node has acknowledged may go with its disk.
         mix.workload.levels = vec![Level::Quorum, Level::Quorum, Level::All];
         // The load lasts for about as long as the replacements take.
