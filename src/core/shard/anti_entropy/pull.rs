@@ -155,7 +155,8 @@ impl AntiEntropy {
         } else if let Some(until) = core.pacer.holds_copy_until(now) {
             self.held_until = Some(until);
             CopyLimit::Clients
-        } else if flow.disk.is_full() {
+        } else if flow.disk.is_full() || core.store.is_near_headroom() && flow.window.requests() > 0
+        {
             CopyLimit::Disk
         } else {
             return flow.window.has_room();
@@ -455,6 +456,9 @@ pub(super) fn note_failure(core: &mut Core, cause: StuckCause) {
 
 /// Notes copied bytes that are in the log, and requests an fsync when there are enough.
 pub(super) fn note_staged(core: &mut Core, bytes: u64) {
+    if core.store.is_near_headroom() {
+        core.copying.disk.keep_small();
+    }
     if core.copying.disk.add(core.now.elapsed, bytes) {
         core.when_synced(AfterFsync::Copied);
     }

@@ -67,6 +67,11 @@ impl DiskBacklog {
         self.bytes >= self.bytes_max
     }
 
+    /// Lowers the limit to its least, from where each fsync raises it a little.
+    pub(in crate::shard) fn keep_small(&mut self) {
+        self.bytes_max = UNSYNCED_BYTES_MIN;
+    }
+
     /// Notes staged bytes. Returns whether the caller must request an fsync.
     pub(in crate::shard) fn add(&mut self, now: Duration, bytes: u64) -> bool {
         self.bytes += bytes;

@@ -22,11 +22,16 @@ const SLOT_BYTES: u64 = 48;
 /// The headroom is a segment for each shard, and the live data divided by this.
 const HEADROOM_DIVISOR: u64 = 20;
 
+/// About the most that a shard copies at full speed before a check of the headroom can stop it.
+const COPY_OVERSHOOT_BYTES: u64 = 144 << 20;
+
 /// What is known of the headroom. It is checked only while the shard copies new partitions.
 #[derive(Debug, Default)]
 pub(super) struct Headroom {
     is_watched: bool,
     pub(super) must_check: bool,
+    /// Whether a copy at full speed could take it.
+    is_near: bool,
     is_lacking: bool,
 }
 
@@ -133,9 +138,25 @@ impl Store {
         }
     }
 
+    /// The free bytes that the next check of the headroom asks for.
+    pub(super) fn headroom_to_check(&self) -> u64 {
+        let overshoot = if self.capacity.headroom.is_near { 0 } else { COPY_OVERSHOOT_BYTES };
+        self.kept_for_clients() + self.capacity.shards * overshoot
+    }
+
+    /// Whether so little is left above the headroom that a copy must go one page at a time.
+    pub fn is_near_headroom(&self) -> bool {
+        self.capacity.headroom.is_near
+    }
+
     /// Records the result of a check of the headroom.
     pub(super) fn on_headroom_checked(&mut self, is_lacking: bool) {
         let headroom = &mut self.capacity.headroom;
+        if is_lacking && headroom.is_watched && !headroom.is_near {
+            headroom.is_near = true;
+            headroom.must_check = true;
+            return;
+        }
         let was_lacking =
             std::mem::replace(&mut headroom.is_lacking, is_lacking && headroom.is_watched);
         // Up to half of the log may be garbage.

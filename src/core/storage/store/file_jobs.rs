@@ -28,7 +28,7 @@ impl Store {
         }
         if std::mem::take(&mut self.capacity.headroom.must_check) {
             self.job_in_flight = true;
-            let handle = self.disk.headroom_handle(self.kept_for_clients());
+            let handle = self.disk.headroom_handle(self.headroom_to_check());
             return Some(SegmentJob { change: JobKind::CheckHeadroom, handle });
         }
         let wanted = self.staging.wants_segment(&self.segments);
