@@ -261,6 +261,11 @@ impl Shard {
         }
     }
 
+    /// Whether a frame that this shard has offered has yet to be fetched or declined.
+    pub fn has_open_offers(&self) -> bool {
+        self.core.offers.next_deadline().is_some()
+    }
+
     /// Whether all peers have followed [`Shard::begin_drain`], and have their answers.
     pub fn is_drained(&self) -> bool {
         self.handovers.is_acknowledged()

@@ -94,6 +94,9 @@ pub(crate) fn residue(ring: &Ring, nodes: &[Node]) -> Option<String> {
             if logged > 0 {
                 return Some(format!("n{} keeps {logged} deletes in the log", node.number));
             }
+            if running.shard.has_open_offers() {
+                return Some(format!("n{} repeats an offer", node.number));
+            }
             let store = running.shard.store();
             if store.has_deadlines() {
                 return Some(format!("n{} has a value that will expire", node.number));
