@@ -26,7 +26,8 @@ run put cart "book, pen" --context "$CONTEXT"
 
 say "${NAMES[2]} wakes; a client that had read the cart before adds a lamp there"
 kill -CONT "${PIDS[2]}"
-at 2 status --wait 1m >/dev/null
+# Each node has its own view of the members, and the commands below ask the first one.
+all_see_each_other
 at 2 put cart "book, lamp" --context "$CONTEXT" >/dev/null
 
 both() { [ "$(at 0 siblings list -o json | grep -c '"cart"')" = 1 ]; }
