@@ -135,6 +135,26 @@ fn a_disk_that_fills_with_old_data_takes_values_again_by_itself() {
     }
 }
 
+#[test]
+fn a_copy_slows_down_near_the_headroom_and_speeds_up_when_the_disk_has_grown() {
+    let disk = MemoryDisk::new(0);
+    let options = Options::with_segments(1 << 20);
+    let (mut store, _) = Store::open(disk.clone(), options).expect("it opens");
+    settle(&mut store);
+    let mut check = |free_bytes: u64| {
+        disk.set_capacity(disk.used() + free_bytes);
+        store.watch_headroom(true);
+        while let Some(job) = store.segment_job() {
+            store.on_segment(job.run());
+        }
+        (store.is_near_headroom(), store.lacks_headroom())
+    };
+    assert_eq!(check(50 << 20), (true, false));
+    assert_eq!(check(1 << 20), (true, true));
+    assert_eq!(check(50 << 20), (true, false));
+    assert_eq!(check(1 << 30), (false, false));
+}
+
 /// Segments get longer as the log grows, so the next one may not fit into the remaining space.
 #[test]
 fn a_full_disk_is_emptied_by_deletes() {

@@ -32,6 +32,8 @@ pub(super) struct Headroom {
     pub(super) must_check: bool,
     /// Whether a copy at full speed could take it.
     is_near: bool,
+    /// Whether the next check is of the headroom alone, because the last has found too little for full speed.
+    checks_closely: bool,
     is_lacking: bool,
 }
 
@@ -131,7 +133,7 @@ impl Store {
     pub fn watch_headroom(&mut self, is_copying: bool) {
         let headroom = &mut self.capacity.headroom;
         if is_copying {
-            headroom.must_check |= !headroom.is_watched || headroom.is_lacking;
+            headroom.must_check |= !headroom.is_watched || headroom.is_near;
             headroom.is_watched = true;
         } else {
             *headroom = Headroom::default();
@@ -140,7 +142,8 @@ impl Store {
 
     /// The free bytes that the next check of the headroom asks for.
     pub(super) fn headroom_to_check(&self) -> u64 {
-        let overshoot = if self.capacity.headroom.is_near { 0 } else { COPY_OVERSHOOT_BYTES };
+        let overshoot =
+            if self.capacity.headroom.checks_closely { 0 } else { COPY_OVERSHOOT_BYTES };
         self.kept_for_clients() + self.capacity.shards * overshoot
     }
 
@@ -152,10 +155,13 @@ impl Store {
     /// Records the result of a check of the headroom.
     pub(super) fn on_headroom_checked(&mut self, is_lacking: bool) {
         let headroom = &mut self.capacity.headroom;
-        if is_lacking && headroom.is_watched && !headroom.is_near {
-            headroom.is_near = true;
-            headroom.must_check = true;
-            return;
+        if !std::mem::take(&mut headroom.checks_closely) {
+            headroom.is_near = is_lacking && headroom.is_watched;
+            if headroom.is_near {
+                headroom.checks_closely = true;
+                headroom.must_check = true;
+                return;
+            }
         }
         let was_lacking =
             std::mem::replace(&mut headroom.is_lacking, is_lacking && headroom.is_watched);
