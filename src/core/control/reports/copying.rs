@@ -26,9 +26,16 @@ fn pace(core: &Core, members: &Membership) -> Option<String> {
     let running = || copies(core).filter(|(_, it)| it.rate > 0);
     let (slowest, copy) = running().max_by_key(|(_, it)| (it.left() / it.rate, it.rate))?;
     let name = members.name_of(slowest);
+    let source = copy.slow_source.map(|it| members.name_of(it));
     let limit = match copy.limit {
-        CopyLimit::Network => format!("the link to {name} or its busy sources"),
-        CopyLimit::SourceDisk => "the disks of the sources".to_owned(),
+        CopyLimit::Network => match source {
+            Some(source) => format!("the link from {source} to {name} or the load on {source}"),
+            None => format!("the link to {name} or its busy sources"),
+        },
+        CopyLimit::SourceDisk => match source {
+            Some(source) => format!("the disk of {source}"),
+            None => "the disks of the sources".to_owned(),
+        },
         CopyLimit::Processor => format!("the processor of {name}"),
         CopyLimit::Disk => format!("the disk of {name}"),
         CopyLimit::Clients => format!("the latency of {name}'s clients"),

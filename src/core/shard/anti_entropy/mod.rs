@@ -321,6 +321,9 @@ impl AntiEntropy {
             if is_rebalancing || self.may_be_behind() {
                 core.copying.meter.keep(core.now.elapsed);
             }
+            if is_rebalancing && core.view.as_ref().is_some_and(|view| view.ring.paused) {
+                core.copying.meter.on_pause(core.now.elapsed);
+            }
             core.copying.meter.on_round(core.now.elapsed, slots_left);
             self.next_round = None;
             self.healing.on_round();

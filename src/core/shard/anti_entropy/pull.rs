@@ -31,6 +31,9 @@ pub(super) const REQUEST_BYTES_MAX: u64 = 256 << 10;
 /// While hints arrive, one small page is requested in this many round trips.
 const CRAWL_ROUND_TRIPS: u32 = 16;
 
+/// No further slot is begun while this many wait for busy sources, because its source would be chosen blindly.
+const BLOCKED_EXCHANGES_MAX: usize = 4;
+
 /// What a page is charged besides its contents.
 const PAGE_OVERHEAD: u64 = 256;
 
@@ -128,21 +131,34 @@ impl AntiEntropy {
             } else if let Some(until) = self.crawls_until(core) {
                 self.held_until = Some(until);
                 return;
-            } else if let Some(id) = self.continued.pop_front() {
-                if let Some(mut exchange) = self.exchanges.take(id) {
-                    self.change_source(core, &mut exchange);
-                    if !core.copying.window.has_room_for(exchange.peer) {
-                        self.continued.push_front(id);
-                        return self.exchanges.restore(id, exchange);
-                    }
-                    self.request_page(core, id, exchange);
-                }
-            } else if may_begin {
+            } else if let Some((id, exchange)) = self.next_continued(core) {
+                self.request_page(core, id, exchange);
+            } else if may_begin && self.continued.len() < BLOCKED_EXCHANGES_MAX {
                 self.begin_exchange(core);
             } else {
                 return;
             }
         }
+    }
+
+    /// Takes the first waiting exchange whose source can be asked for more. A slow source must not hold
+    /// up the others.
+    fn next_continued(&mut self, core: &Core) -> Option<(u64, Exchange)> {
+        let mut place = 0;
+        while let Some(id) = self.continued.get(place).copied() {
+            let Some(mut exchange) = self.exchanges.take(id) else {
+                self.continued.remove(place);
+                continue;
+            };
+            self.change_source(core, &mut exchange);
+            if core.copying.window.has_room_for(exchange.peer) {
+                self.continued.remove(place);
+                return Some((id, exchange));
+            }
+            self.exchanges.restore(id, exchange);
+            place += 1;
+        }
+        None
     }
 
     /// Whether a further request may be sent now. If only time stands in the way, a timer is set.
@@ -435,7 +451,9 @@ pub(super) fn piece_bytes(core: &Core, peer: MemberNumber) -> u32 {
 
 /// Corrects the charge of a request by the bytes that it has brought.
 pub(super) fn on_answer(core: &mut Core, id: u64, bytes: u64) {
-    core.copying.meter.request_time += core.copying.window.age(core.now.elapsed, id);
+    if let Some((source, age)) = core.copying.window.age(core.now.elapsed, id) {
+        core.copying.meter.on_answer(source, age);
+    }
     if let Some(charged) = core.copying.window.on_answer(core.now, id, Some(PAGE_OVERHEAD + bytes))
     {
         core.charge_copy_rate(bytes as i64 - charged as i64);

@@ -5,10 +5,11 @@
 //!
 //! Invariant: each limit only delays the next request. Not here: what is copied (`anti_entropy`).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::window::Window;
+use crate::ring::MemberNumber;
 use crate::wire::{CopyLimit, CopyProgress, StuckCause, StuckCopy};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -33,6 +34,9 @@ const END_TIME: Duration = Duration::from_secs(5);
 
 /// A shard that works for this share of its time is limited by its processor.
 const BUSY_SHARE: f64 = 0.6;
+
+/// A source is named as the limit if it takes this share of the time of all requests.
+const SLOW_SOURCE_SHARE: f64 = 0.75;
 
 /// Spaces bytes out so that they keep to a rate.
 #[derive(Debug, Default)]
@@ -114,8 +118,9 @@ struct Sample {
 pub(in crate::shard) struct Meter {
     copied: CopiedBytes,
     samples: VecDeque<Sample>,
-    /// How long recent requests have taken in all, and how much of that their sources waited for the disk.
-    pub(in crate::shard) request_time: Duration,
+    /// How long the recent requests to each source have taken.
+    request_times: BTreeMap<MemberNumber, Duration>,
+    /// How much of that the sources have waited for their disks.
     pub(in crate::shard) source_disk_time: Duration,
     /// What has delayed a request last, and until when that counts.
     limit: Option<(CopyLimit, Duration)>,
@@ -134,9 +139,13 @@ impl Meter {
         worked: Duration,
         bytes: CopiedBytes,
     ) {
+        // The seconds of a stall say nothing about the time that is left after it.
+        if self.failure.is_some() && now >= self.progressed_at + SECOND {
+            self.samples.clear();
+        }
         if self.samples.back().is_none_or(|last| now >= last.at + SECOND) {
             self.samples.push_back(Sample { at: now, copied: self.copied.all, worked });
-            self.request_time /= 2;
+            self.request_times.values_mut().for_each(|time| *time /= 2);
             self.source_disk_time /= 2;
             if self.samples.len() > SAMPLES_MAX {
                 self.samples.pop_front();
@@ -147,6 +156,18 @@ impl Meter {
         self.had_work_at = now;
         self.progressed_at = now;
         self.failure = None;
+    }
+
+    /// Notes how long a source has taken to answer a request.
+    pub(in crate::shard) fn on_answer(&mut self, source: MemberNumber, time: Duration) {
+        *self.request_times.entry(source).or_default() += time;
+    }
+
+    /// Keeps a pause out of the rate, unless bytes arrive in spite of it.
+    pub(in crate::shard) fn on_pause(&mut self, now: Duration) {
+        if self.samples.back().is_some_and(|last| now >= last.at + 2 * SECOND) {
+            self.samples.clear();
+        }
     }
 
     /// Notes what holds the copy back until about this time.
@@ -190,12 +211,15 @@ impl Meter {
         let idle = now.saturating_sub(self.progressed_at);
         let is_stuck =
             self.slots_left > 0 && idle >= STUCK_TIME && held_by != Some(CopyLimit::Setting);
+        let request_time: Duration = self.request_times.values().sum();
+        let is_slow = |(_, time): &(_, &Duration)| **time > request_time.mul_f64(SLOW_SOURCE_SHARE);
         CopyProgress {
+            slow_source: self.request_times.iter().find(is_slow).map(|(source, _)| *source),
             copied: self.copied.all,
             copied_values: self.copied.values,
             rate: first.map_or(0, |first| self.rate_since(first.at, now)),
             limit: held_by.max(is_busy.then_some(CopyLimit::Processor)).unwrap_or(
-                if 2 * self.source_disk_time > self.request_time {
+                if 2 * self.source_disk_time > request_time {
                     CopyLimit::SourceDisk
                 } else {
                     CopyLimit::Network
@@ -265,6 +289,38 @@ mod tests {
         }
         let rates = [20, 25, 30].map(|second| meter.progress(SECOND * second, Duration::ZERO).rate);
         assert_eq!(rates, [1_000, 500, 0]);
+    }
+
+    #[test]
+    fn the_rate_after_a_stall_leaves_the_stall_out() {
+        let mut meter = Meter::default();
+        for second in (0..10).chain(18..20) {
+            meter.on_copied(SECOND * second, Duration::ZERO, CopiedBytes { all: 1_000, values: 0 });
+            meter.failure = (second == 9).then_some(StuckCause::Silent(MemberNumber(1)));
+        }
+        assert_eq!(meter.progress(SECOND * 20, Duration::ZERO).rate, 1_000);
+    }
+
+    #[test]
+    fn the_rate_after_a_pause_leaves_the_pause_out() {
+        let mut meter = Meter::default();
+        for second in 0..20 {
+            if (10..18).contains(&second) {
+                meter.on_pause(SECOND * second);
+                continue;
+            }
+            meter.on_copied(SECOND * second, Duration::ZERO, CopiedBytes { all: 1_000, values: 0 });
+        }
+        assert_eq!(meter.progress(SECOND * 20, Duration::ZERO).rate, 1_000);
+    }
+
+    #[test]
+    fn a_source_is_named_only_if_it_takes_most_of_the_time() {
+        let mut meter = Meter::default();
+        (1..=3).for_each(|source| meter.on_answer(MemberNumber(source), SECOND));
+        assert_eq!(meter.progress(SECOND, Duration::ZERO).slow_source, None);
+        meter.on_answer(MemberNumber(2), 10 * SECOND);
+        assert_eq!(meter.progress(SECOND, Duration::ZERO).slow_source, Some(MemberNumber(2)));
     }
 
     #[test]

@@ -229,9 +229,9 @@ impl Window {
         self.last_peer = Some(peer);
     }
 
-    /// For how long a request has been in flight.
-    pub(in crate::shard) fn age(&self, now: Duration, id: u64) -> Duration {
-        self.requests.get(&id).map_or(Duration::ZERO, |it| now - it.sent_at)
+    /// The peer of a request in flight, and for how long it has been in flight.
+    pub(in crate::shard) fn age(&self, now: Duration, id: u64) -> Option<(MemberNumber, Duration)> {
+        self.requests.get(&id).map(|it| (it.peer, now - it.sent_at))
     }
 
     fn take(&mut self, id: u64) -> Option<Request> {

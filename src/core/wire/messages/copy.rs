@@ -154,6 +154,8 @@ pub struct CopyProgress {
     pub rate: u64,
     /// What keeps the rate from being higher.
     pub limit: CopyLimit,
+    /// The source for which it spends most of its time waiting, if that is a single one.
+    pub slow_source: Option<MemberNumber>,
     /// Whether it makes no progress.
     pub stuck: Option<StuckCopy>,
 }
@@ -165,6 +167,12 @@ impl CopyProgress {
         self.held = self.held.saturating_add(more.held);
         self.copied = self.copied.saturating_add(more.copied);
         self.copied_values = self.copied_values.saturating_add(more.copied_values);
+        // A source is named only if all shards that copy agree on it.
+        self.slow_source = match (self.rate, more.rate) {
+            (0, _) => more.slow_source,
+            (_, 0) => self.slow_source,
+            _ => self.slow_source.filter(|it| Some(*it) == more.slow_source),
+        };
         self.rate = self.rate.saturating_add(more.rate);
         self.limit = self.limit.max(more.limit);
         self.stuck = self.stuck.max(more.stuck);

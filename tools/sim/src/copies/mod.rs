@@ -129,8 +129,7 @@ struct History {
 
 impl History {
     /// A cluster with all keys written.
-    fn new(seed: u64) -> Self {
-        let plot = Plot::draw(seed);
+    fn new(seed: u64, plot: Plot) -> Self {
         let founders: &[u16] = match plot.cause {
             Cause::Join | Cause::Replace => &[1, 2, 3],
             Cause::Leave | Cause::Hints => &[1, 2, 3, 4],
@@ -330,17 +329,9 @@ impl History {
 
 /// Runs the history of a seed. Returns a line about it, and the promises that it has broken.
 pub fn run(seed: u64, broken: Option<Rule>) -> (String, Vec<Violation>) {
-    guarded(broken, || History::new(seed).run())
+    guarded(broken, || History::new(seed, Plot::draw(seed)).run())
         .unwrap_or_else(|panic| (String::new(), vec![panic]))
 }
 
 #[cfg(test)]
-mod tests {
-    #[test]
-    fn copies_end_within_the_time_of_their_bytes() {
-        for seed in 0..6 {
-            let (line, violations) = super::run(seed, None);
-            assert!(violations.is_empty(), "seed {seed}, {}: {line}", violations[0].checker);
-        }
-    }
-}
+mod tests;

@@ -1,0 +1,90 @@
+//! Some drawn histories, and fixed ones for what an operator can do to a copy.
+
+use ringdove::ring::steps::SettingChange;
+
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// 24 MB of values of 10 kB, and a link of 20 Mbit/s.
+fn plot(cause: Cause) -> Plot {
+    Plot {
+        cause,
+        bytes_per_second: 2.5e6,
+        round_trip: Duration::from_millis(20),
+        reads_per_second: None,
+        shards: 1,
+        value_bytes: 10_000,
+        slot_stride: 1,
+    }
+}
+
+impl History {
+    fn change(&mut self, change: RingChange) {
+        let next = apply_changes(&self.ring, &[change], |it| self.is_up(it));
+        self.ring = Arc::new(next.expect("it is granted"));
+        self.world.publish(&self.ring);
+    }
+
+    /// Lets time pass. Returns the bytes that the copying node has received meanwhile.
+    fn received_in(&mut self, time: Duration) -> u64 {
+        let receiver = self.plot.receiver();
+        let before = self.world.machines[receiver].downlink.served;
+        let until = self.world.now + time;
+        while self.world.now < until {
+            self.lead();
+            self.world.run(RING_INTERVAL);
+        }
+        self.world.machines[receiver].downlink.served - before
+    }
+}
+
+#[test]
+fn copies_end_within_the_time_of_their_bytes() {
+    for seed in 0..6 {
+        let (line, violations) = run(seed, None);
+        assert!(violations.is_empty(), "seed {seed}, {}: {line}", violations[0].checker);
+    }
+}
+
+#[test]
+fn hints_and_pulls_together_keep_to_the_copy_rate() {
+    const RATE: u64 = 500_000;
+    for cause in [Cause::Hints, Cause::CatchUp, Cause::Join] {
+        let mut history = History::new(1, plot(cause));
+        history.change(RingChange::Setting(SettingChange::CopyRate(Some(RATE))));
+        history.begin_copy();
+        history.received_in(8 * SECOND);
+        let rate = history.received_in(20 * SECOND) / 20;
+        assert!((RATE * 7 / 10..RATE * 13 / 10).contains(&rate), "{cause:?}: {rate} B/s");
+    }
+}
+
+#[test]
+fn a_paused_copy_leaves_the_link_alone_and_can_be_resumed() {
+    let mut history = History::new(2, plot(Cause::Join));
+    history.begin_copy();
+    assert!(history.received_in(4 * SECOND) > 1_000_000);
+    history.change(RingChange::Pause);
+    history.received_in(10 * SECOND);
+    let rate = history.received_in(30 * SECOND) / 30;
+    assert!(rate < 20_000, "{rate} B/s");
+    assert!(history.lacked_by(FAR).next().is_some());
+    history.change(RingChange::Resume);
+    history.received_in(30 * SECOND);
+    assert!(history.has_ended());
+}
+
+#[test]
+fn a_slow_source_does_not_hold_up_the_others() {
+    for value_bytes in [10_000, 1_000_000] {
+        let mut history = History::new(3, Plot { value_bytes, ..plot(Cause::Source) });
+        // Through this link alone, the data would take more than a minute.
+        history.plot.bytes_per_second = 250e3;
+        history.begin_copy();
+        let all = history.lacked_by(FAR + 1).count();
+        history.received_in(10 * SECOND);
+        let left = history.lacked_by(FAR + 1).count();
+        assert!(left * 3 <= all, "{left} of {all} values of {value_bytes} bytes are left");
+    }
+}
