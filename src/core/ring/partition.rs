@@ -28,6 +28,10 @@ pub struct Partition {
     /// this list once it reports that it has dropped its copy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<MemberNumber>,
+    /// The replica set before the current rebalancing, once that has changed it. An abort can return
+    /// to it. Empty before protocol 10.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub origin: Vec<MemberNumber>,
 }
 
 impl Partition {
@@ -40,6 +44,7 @@ impl Partition {
             change: None,
             goal: None,
             former: Vec::new(),
+            origin: Vec::new(),
         }
     }
 

@@ -110,13 +110,19 @@ pub struct Away {
     pub name: String,
     /// The node's last address. A node that joins with this name and address is its successor.
     pub addr: SocketAddr,
+    /// The weight that its successor gets. `None` before protocol 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub weight: Option<u32>,
+    /// The zone of a successor that names none. Empty before protocol 10.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub zone: String,
 }
 
 impl Away {
-    /// The record of a member that leaves.
+    /// The record of a member that leaves, as every release writes it.
     pub fn of(member: &Member) -> Self {
         let Member { number, id, name, addr, .. } = member.clone();
-        Away { number, id, name, addr }
+        Away { number, id, name, addr, weight: None, zone: String::new() }
     }
 }
 
@@ -171,11 +177,14 @@ impl Ring {
     pub fn left_behind(&self, goes: impl Fn(&Member) -> bool) -> Vec<Away> {
         let nothing =
             |member: &Member| self.lost.contains(&member.number) || self.is_reborn(member);
-        self.members
-            .iter()
-            .filter(|member| goes(member) && !nothing(member))
-            .map(Away::of)
-            .collect()
+        let record = |member: &Member| {
+            let away = Away::of(member);
+            if !self.has(super::Feature::Copying) {
+                return away;
+            }
+            Away { weight: Some(member.weight), zone: member.zone.clone(), ..away }
+        };
+        self.members.iter().filter(|member| goes(member) && !nothing(member)).map(record).collect()
     }
 
     /// The member of this number.

@@ -93,21 +93,66 @@ fn a_disk_that_is_too_small_is_named_before_the_change_and_while_it_waits() {
     change(&mut net, 0, &[leave("n5", false)]).expect("decided");
     net.run(5.0);
     assert!(finding(&net, 0, "disk-too-small").is_some());
-    let share = usize::from(SLOTS) * 3 / 5;
     let leaver = number(&net, "n5");
+    let before = held(ring(&net, 0), leaver);
     for _ in 0..10 {
         some_report(&mut net, |report| report.first.number() < SLOTS / 2);
         net.run(0.5);
     }
-    assert!(held(ring(&net, 0), leaver) < share - 1_000, "a part has moved");
+    assert!(held(ring(&net, 0), leaver) < before - 1_000, "a part has moved");
     set_room(&mut net, 0);
     let waits = finding(&net, 0, "no-room").expect("a finding");
     assert!(waits.grade == "bad" && waits.next.contains("ringdove abort"), "{waits:?}");
 
     change(&mut net, 0, &[ProposedChange::Abort]).expect("decided");
     settle(&mut net, 0);
-    let back = held(ring(&net, 0), leaver);
-    assert!(back.abs_diff(share) < 200, "n5 has {back} slots");
+    assert_eq!(held(ring(&net, 0), leaver), before);
+}
+
+/// Lets a part of a change complete, fills the disk of one member, and aborts.
+fn abort_half_way(net: &mut Net, full: usize) {
+    let member = number(net, &net.nodes[full].config.name);
+    let before = held(ring(net, 0), member);
+    for _ in 0..10 {
+        some_report(net, |report| report.first.number() < SLOTS / 2);
+        net.run(0.5);
+    }
+    assert!(held(ring(net, 0), member) > before + 500, "a part has moved");
+    // The ring has what is needed, so it does not matter who has seen the change begin.
+    (0..5).for_each(|place| {
+        net.kill(place);
+        net.start(place);
+    });
+    net.run(10.0);
+    let machine = net.nodes[full].machine.as_mut().expect("it runs");
+    machine.set_disk_space(Some(DiskSpace { used_kib: 600 << 10, room_kib: 0 }));
+    net.run(10.0);
+    change(net, 0, &[ProposedChange::Abort]).expect("decided");
+    settle(net, 0);
+    assert!(ring(net, 0).partitions.iter().all(|at| at.origin.is_empty()));
+}
+
+#[test]
+fn an_abort_empties_a_new_member_that_has_no_room() {
+    let mut net = five(6);
+    let new = net.add(&[0]);
+    net.start(new);
+    net.run(10.0);
+    abort_half_way(&mut net, new);
+    net.run(60.0);
+    let member = number(&net, "n6");
+    assert!(!ring(&net, 0).partitions.iter().any(|at| at.concerns(member)));
+}
+
+#[test]
+fn an_abort_takes_back_what_a_higher_weight_has_brought_to_a_full_disk() {
+    let mut net = five(7);
+    let member = number(&net, "n2");
+    let before = held(ring(&net, 0), member);
+    let weight = ProposedChange::Weight { member: "n2".to_owned(), weight: 2 };
+    change(&mut net, 0, &[weight]).expect("decided");
+    abort_half_way(&mut net, 1);
+    assert_eq!(held(ring(&net, 0), member), before);
 }
 
 #[test]

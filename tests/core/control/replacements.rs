@@ -201,6 +201,25 @@ fn nodes_that_join_after_a_forced_epoch_are_ready_only_with_their_copies() {
 }
 
 #[test]
+fn a_node_gets_the_weight_and_zone_of_its_namesake_that_a_forced_epoch_has_removed() {
+    let mut net = Net::cluster(12, 3);
+    net.run(20.0);
+    let weight = |name: &str| ProposedChange::Weight { member: name.to_owned(), weight: 2 };
+    let changes = [weight("n2"), weight("n3"), zone("n2", "attic"), zone("n3", "cellar")];
+    change(&mut net, 0, &changes).expect("decided");
+    settle(&mut net, 0);
+    (1..3).for_each(|place| net.wipe(place));
+    net.run(30.0);
+    ask(&mut net, 0, Ask::Force { left: vec!["n1".to_owned()] }).expect("forced");
+    net.start(1);
+    let at_same_address = await_admission(&mut net, 1);
+    assert_eq!((at_same_address.weight, at_same_address.zone.as_str()), (2, "attic"));
+    let new = start_namesake(&mut net, 2, true);
+    let by_name = await_admission(&mut net, new);
+    assert_eq!((by_name.weight, by_name.zone.as_str()), (2, "cellar"));
+}
+
+#[test]
 fn only_the_new_member_is_unready_while_an_operator_replaces_one_that_is_down() {
     let mut net = five(11);
     change(&mut net, 0, &[ProposedChange::Manual(true)]).expect("decided");

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::{Core, Phase};
 use crate::control::event::{Effect, Now};
-use crate::ring::{Member, MemberNumber, NodeId, Ring, is_name};
+use crate::ring::{Away, Member, MemberNumber, NodeId, Ring, is_name};
 use crate::rules::{Rule, holds};
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
 
@@ -119,6 +119,19 @@ impl Core {
         let joiner = self.joiners.get(&card.id).filter(|it| it.original.is_none())?;
         let namesake = ring.members.iter().rfind(|member| member.name == card.name)?;
         joiner.replaces_by_name.then_some(namesake.number)
+    }
+
+    /// The member that was removed while it was down, and whose place a ready node takes.
+    pub(in crate::control) fn removed_predecessor<'a>(
+        &self,
+        ring: &'a Ring,
+        card: &FounderInfo,
+    ) -> Option<&'a Away> {
+        let joiner = self.joiners.get(&card.id)?;
+        ring.away.iter().rfind(|away| {
+            Some(away.id) == joiner.original
+                || away.name == card.name && (away.addr == card.addr || joiner.replaces_by_name)
+        })
     }
 
     /// Whether a node would replace a member at another address that is up, or may only be restarting.

@@ -24,9 +24,7 @@ use crate::control::core::{Core, Phase};
 use crate::control::event::{Effect, Now, Outcome};
 use crate::control::gossip::{Membership, RemoteMember};
 use crate::control::register::Output;
-use crate::control::ring_analysis::shares::{is_staged, shares};
-use crate::ring::planner::ideal;
-use crate::ring::steps::{SettingChange, apply_changes};
+use crate::ring::steps::{RingChange, SettingChange, apply_changes};
 use crate::ring::{Epoch, Member, MemberNumber, NodeId, Ring};
 use crate::wire::control::{ChangeRequest, ControlMessage};
 use crate::wire::{ChangeOutcome, FailureReason, ProposedChange, RingRequest};
@@ -101,10 +99,7 @@ impl ChangeRequests {
         })?;
         check_features(ring, &settings)?;
         // The leader may know the members under other names, so the request carries their IDs.
-        let mut changes = by_id(core, &changes)?;
-        if changes == [ProposedChange::Abort] && has_leave_filled_a_disk(core) {
-            changes.push(ProposedChange::Rebalance);
-        }
+        let changes = by_id(core, &changes)?;
         // Refuse here what no leader could grant, so that the client gets a definite answer.
         check_preconditions(core, &all_changes(ring, &changes, &settings, true)?)?;
         if self.pending.len() >= MAX_PENDING {
@@ -305,8 +300,8 @@ impl ChangeRequests {
                 self.queue.pop_front();
                 continue;
             }
-            let Phase::Member(members) = &core.phase else { return None };
-            match grant(ring, &first.wanted, |number| members.may_own(number, core.me.now)) {
+            let Phase::Member(_) = &core.phase else { return None };
+            match grant(core, ring, &first.wanted) {
                 Ok(Some(next)) => {
                     // The request stays queued until this very ring is adopted, because Paxos may
                     // choose another proposal.
@@ -334,14 +329,11 @@ impl ChangeRequests {
             core.effects.push(Effect::Answer(waits, Outcome::Decided(changed(ring, true))));
         }
         let hash = ring.hash();
-        let now = core.me.now;
-        let may_own =
-            |number| matches!(&core.phase, Phase::Member(members) if members.may_own(number, now));
         // The leader may die before it sends the outcome, so recognise the requested ring here,
         // too.
         let is_it = |asked: &PendingChange| {
             let Some(before) = before else { return false };
-            let granted = grant(before, &asked.wanted, may_own).ok().flatten();
+            let granted = grant(core, before, &asked.wanted).ok().flatten();
             granted.is_some_and(|granted| is_result_of(before, &granted, ring))
         };
         let asked = self.pending.values_mut();
@@ -396,26 +388,6 @@ impl ChangeRequests {
     }
 }
 
-/// Whether a running member is leaving, and another has no room because it holds more than its share.
-/// Cancelling the remaining steps would leave that disk as full as it is, so the replicas that have moved
-/// must return.
-fn has_leave_filled_a_disk(core: &Core) -> bool {
-    let Phase::Member(members) = &core.phase else { return false };
-    let mut ring = Ring::clone(&members.ring);
-    // Rebalancing would also give a share to members that wait for an operator.
-    if !ring.members.iter().any(|it| it.leaving && members.is_up(it.number))
-        || ring.members.iter().any(|it| !it.leaving && is_staged(&ring, it))
-    {
-        return false;
-    }
-    ring.members.iter_mut().for_each(|it| it.leaving &= !members.is_up(it.number));
-    let held = shares(&ring);
-    ring.members.iter().zip(ideal(&ring)).any(|(member, fair)| {
-        let slots = held.get(&member.number).copied().unwrap_or(0);
-        members.lacks_room(member.number) && f64::from(slots) > fair
-    })
-}
-
 /// Fails if a member that is not among those `left` still answers.
 fn check_others_are_down(
     members: &Membership,
@@ -437,20 +409,23 @@ fn check_others_are_down(
     }
 }
 
-/// The ring that results from a request, or `None` if the request changes nothing. Only members for
-/// which the predicate holds get new partitions.
-fn grant(
-    ring: &Ring,
-    wanted: &ChangeRequest,
-    may_own: impl Fn(MemberNumber) -> bool,
-) -> Result<Option<Ring>, FailureReason> {
+/// The ring that results from a request, or `None` if the request changes nothing.
+fn grant(core: &Core, ring: &Ring, wanted: &ChangeRequest) -> Result<Option<Ring>, FailureReason> {
     let now = basis(ring);
     // The operator approved a plan for a certain ring. On another ring it could move other data.
     if !wanted.basis.is_empty() && wanted.basis != now {
         return Err(RingRequest::Change
             .refused(format!("plan {} no longer holds", wanted.basis), "plan the change again"));
     }
-    let changes = all_changes(ring, &wanted.changes, &wanted.settings, true)?;
+    let mut changes = all_changes(ring, &wanted.changes, &wanted.settings, true)?;
+    let members = if let Phase::Member(members) = &core.phase { Some(members) } else { None };
+    if changes == [RingChange::Abort] {
+        // Cancelling only the remaining steps would leave these disks as full as they are.
+        let numbers = ring.members.iter().map(|member| member.number);
+        let full = numbers.filter(|number| members.is_some_and(|it| it.lacks_room(*number)));
+        changes.extend(full.map(RingChange::GiveBack));
+    }
+    let may_own = |number| members.is_some_and(|it| it.may_own(number, core.me.now));
     let next = apply_changes(ring, &changes, may_own)?;
     // These three fields advance with every ring, so they do not count as a change.
     let same =

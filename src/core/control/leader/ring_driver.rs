@@ -336,7 +336,16 @@ fn join_change(
     up: impl Fn(MemberNumber) -> bool,
 ) -> Option<RingChange> {
     let mut new = newcomer(card);
-    match core.replaced_by(ring, card) {
+    let old = core.replaced_by(ring, card);
+    if old.is_none_or(|old| ring.member(old).is_none())
+        && let Some(removed) = core.removed_predecessor(ring, card)
+    {
+        new.weight = removed.weight.unwrap_or(new.weight);
+        if new.zone.is_empty() {
+            new.zone.clone_from(&removed.zone);
+        }
+    }
+    match old {
         None => Some(RingChange::Admit(new)),
         Some(old) if up(old) || core.waits_for_namesake(card) => None,
         Some(old) => {

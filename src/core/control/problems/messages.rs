@@ -533,7 +533,7 @@ fn stalled(partitions: &str, one: bool, stall: &Stall) -> Words {
         ))
         .effect("The space that is left is kept for clients' writes.")
         .remedy(format!(
-            "Free some space, or add a node. Or `ringdove abort`, or `ringdove apply leave {name}`."
+            "Free some space, or add a node. Or `ringdove abort`, which moves back what {name} has received."
         )),
         Stall::Paused => Words::fact(format!(
             "{partitions} {} because rebalancing is paused.",

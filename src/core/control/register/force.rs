@@ -97,7 +97,7 @@ pub(super) fn restricted_to(
         // An unaffected partition keeps its epoch, so its requests are not fenced.
         if replica_set == old.row && old.change.is_none() && old.goal.is_none() {
             let former = old.former.iter().copied().filter(here).collect();
-            return Partition { former, ..old.clone() };
+            return Partition { former, origin: Vec::new(), ..old.clone() };
         }
         let replica_set =
             if replica_set.is_empty() { fresh_set(ring, &members, index) } else { replica_set };

@@ -89,6 +89,8 @@ pub fn advance(
     partitions.sort_by_cached_key(|partition| !ring.lacks_replica(partition, &known.is_up));
     partitions.into_iter().for_each(|partition| known.step(partition));
     known.remove_departed(&mut next);
+    super::origins::record(ring, &mut next);
+    super::origins::forget_if_settled(&mut next);
     if next.partitions.iter().all(|at| at.change.is_none() && at.goal.is_none()) {
         // The change of copies is complete, so an abort no longer reverses it.
         next.placement.previous = None;

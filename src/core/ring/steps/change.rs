@@ -11,6 +11,7 @@ use crate::ring::{
 };
 use crate::rules::{Rule, holds};
 
+use super::origins;
 use super::refusal::{Refused, refused};
 use super::same_members;
 use super::setting::{self, SettingChange};
@@ -80,6 +81,9 @@ pub enum RingChange {
     /// members stay, unless they are lost or have rejoined with a new node ID. Completed replica
     /// changes stay, except that an unfinished change of copies is reversed.
     Abort,
+    /// The replicas that a member has received in the current rebalancing go back. This follows an
+    /// abort.
+    GiveBack(MemberNumber),
 }
 
 /// The next ring with all these changes applied, and goals that follow from them and from which
@@ -121,10 +125,16 @@ pub fn apply_changes(
         let may_own = |number| ring.member(number).is_none() || is_up(number);
         set_goals(&mut next, may_own);
         // An abort needs goals for the members that still leave, but must start no other move.
-        if ring_changes.iter().all(|ring_change| matches!(ring_change, RingChange::Abort)) {
+        if ring_changes.iter().all(|it| matches!(it, RingChange::Abort | RingChange::GiveBack(_))) {
             give_up_other_goals(&mut next, may_own);
         }
     }
+    for ring_change in ring_changes {
+        if let RingChange::GiveBack(number) = ring_change {
+            origins::give_back(&mut next, *number, &is_up);
+        }
+    }
+    origins::forget_if_settled(&mut next);
     match next.check() {
         Ok(()) => Ok(next),
         Err(why) => refused(why.to_string(), "run `ringdove ring`, and try again"),
@@ -165,6 +175,8 @@ fn needs_new_plan(ring_change: &RingChange, next: &Ring) -> bool {
             | SettingChange::MapDatabase { .. }
             | SettingChange::Events { .. },
         ) => false,
+        // Its goals are the origins, and not planned.
+        RingChange::GiveBack(_) => false,
         // An abort leaves no goals, except for members that leave anyway, and for replica sets that
         // must return to their size.
         RingChange::Abort => {
@@ -299,7 +311,7 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
         }
         RingChange::Revoke { tokens, only } => revoke(next, tokens, *only),
         RingChange::Setting(change) => setting::grant(next, change),
-        RingChange::Rebalance => Ok(()),
+        RingChange::Rebalance | RingChange::GiveBack(_) => Ok(()),
         RingChange::Manual(manual) => {
             next.settings.manual = *manual;
             Ok(())
@@ -482,6 +494,7 @@ pub fn plan_around(
     let prepared = |at: &&mut Partition| at.incoming().is_some_and(&gone);
     next.partitions.iter_mut().filter(prepared).for_each(|at| undo(at, epoch));
     set_goals(&mut next, is_up);
+    origins::forget_if_settled(&mut next);
     // Without this test the leader would propose the same useless plan for ever.
     (waiting(&next) < waiting(ring)).then_some(next)
 }

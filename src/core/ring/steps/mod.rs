@@ -12,6 +12,7 @@
 mod advance;
 mod change;
 mod follows;
+mod origins;
 mod preparation;
 mod refusal;
 mod restores;

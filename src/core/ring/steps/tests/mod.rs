@@ -225,6 +225,42 @@ fn what_was_not_switched_is_aborted_and_the_rest_settles() {
 }
 
 #[test]
+fn at_any_step_a_member_can_give_back_all_that_it_has_received() {
+    let full = MemberNumber(1);
+    let slots_of_full = |ring: &Ring| {
+        Vec::from_iter(Slot::all().filter(|slot| ring.replica_set(*slot).contains(&full)))
+    };
+    let first = ring_of(6, 3).with_all_features();
+    let is_up = Vec::from_iter(first.members.iter().map(|member| member.number));
+    let changes = [
+        vec![RingChange::Weight(full, 2)],
+        vec![RingChange::Leave(MemberNumber(2)), RingChange::Leave(MemberNumber(3))],
+    ];
+    let mut moved = 0;
+    for (change, steps) in changes.iter().flat_map(|it| (0..8).map(move |steps| (it, steps))) {
+        let mut ring = apply_changes(&first, change, |_| true).expect("granted");
+        let mut progress = Progress::default();
+        for _ in 0..steps {
+            let next = advance(&ring, &progress, |_| true, FEW_COPIES).expect("a step");
+            if next.members.len() < first.members.len() || arrived(&next) {
+                break;
+            }
+            ring = next;
+            reports(&ring, &is_up).into_iter().for_each(|report| progress.note(&ring, report));
+        }
+        moved += usize::from(slots_of_full(&ring) != slots_of_full(&first));
+        let abort = [RingChange::Abort, RingChange::GiveBack(full)];
+        let mut next = apply_changes(&ring, &abort, |_| true).expect("granted");
+        legal(&next, &ring);
+        drive(&mut next, &[], &mut ChaCha8Rng::seed_from_u64(steps));
+        assert!(arrived(&next) && next.partitions.iter().all(|at| at.origin.is_empty()));
+        let before = slots_of_full(&first);
+        assert!(slots_of_full(&next).iter().all(|it| before.binary_search(it).is_ok()));
+    }
+    assert!(moved >= 8, "{moved}");
+}
+
+#[test]
 fn after_an_abort_a_replica_that_cannot_write_gives_its_place_back() {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
     let leaving = MemberNumber(2);
