@@ -90,6 +90,7 @@ impl World {
             ring,
             rolled_back: false,
             memory_rollbacks: 0,
+            is_retired: false,
             is_avoided: false,
             late: Vec::new(),
             peers,

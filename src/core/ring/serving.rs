@@ -23,11 +23,15 @@ impl View {
     /// Whether this node is in a minority that cannot serve a bucket, so that its clients should
     /// try another node. In an even split the other side is no better off.
     pub fn is_cut_off(&self, bucket: &str) -> bool {
+        self.is_cut_off_under(&self.ring.policies.of(bucket).copied().unwrap_or_default())
+    }
+
+    /// The same for the buckets of a policy.
+    pub fn is_cut_off_under(&self, policy: &BucketPolicy) -> bool {
         if !self.is_in_minority() {
             return false;
         }
-        let policy = self.ring.policies.of(bucket).copied().unwrap_or_default();
-        let Unserved { reads, writes } = self.unserved(&policy);
+        let Unserved { reads, writes } = self.unserved(policy);
         // An available bucket is meant to be used on both sides, with the replicas that each has.
         writes > 0 || reads > 0 && !policy.available
     }
@@ -81,6 +85,7 @@ mod tests {
             ring,
             rolled_back: false,
             memory_rollbacks: 0,
+            is_retired: false,
             is_avoided: false,
             late: Vec::new(),
             peers,

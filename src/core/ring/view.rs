@@ -42,6 +42,9 @@ pub struct View {
     pub rolled_back: bool,
     /// How often members have reported that this process has gone back to a snapshot of its memory.
     pub memory_rollbacks: u32,
+    /// Whether this node has given up the ID that the ring names. It serves no requests until it has
+    /// been admitted under its new one.
+    pub is_retired: bool,
     /// Whether this node does not store writes in time, so that the other members do without it.
     pub is_avoided: bool,
     /// The members whose lanes have carried no large message for a few seconds. They may be up, but

@@ -146,7 +146,7 @@ async fn ready(context: &NodeContext) -> Vec<Check> {
 }
 
 fn serving(context: &NodeContext, gauges: &[Option<ShardGauges>]) -> Vec<Check> {
-    let ring = if !context.is_serving() {
+    let ring = if context.view().is_none_or(|view| view.is_retired) {
         Err("this node is in no cluster yet".to_owned())
     } else if context.view().is_some_and(|view| view.ring.member(view.me).is_none()) {
         Err("this node has left its cluster".to_owned())

@@ -402,6 +402,7 @@ mod tests {
             ring,
             rolled_back: false,
             memory_rollbacks: 0,
+            is_retired: false,
             is_avoided: false,
             late: Vec::new(),
             peers: BTreeMap::new(),

@@ -133,6 +133,25 @@ fn abort_half_way(net: &mut Net, full: usize) {
 }
 
 #[test]
+fn a_further_node_takes_over_the_partitions_that_wait_for_full_disks() {
+    let mut net = five(8);
+    change(&mut net, 0, &[leave("n5", false)]).expect("decided");
+    net.run(5.0);
+    set_room(&mut net, 0);
+    assert!(finding(&net, 0, "no-room").is_some());
+    let full = ["n1", "n2", "n3", "n4"].map(|name| number(&net, name));
+    let before = full.map(|member| held(ring(&net, 0), member));
+    let new = net.add(&[0]);
+    net.start(new);
+    net.run(10.0);
+    assert!(finding(&net, 0, "no-room").is_none());
+    settle(&mut net, 0);
+    assert_eq!(ring(&net, 0).members.len(), 5);
+    let after = full.map(|member| held(ring(&net, 0), member));
+    assert!(after.iter().zip(before).all(|(after, before)| *after <= before), "{after:?}");
+}
+
+#[test]
 fn an_abort_empties_a_new_member_that_has_no_room() {
     let mut net = five(6);
     let new = net.add(&[0]);

@@ -220,6 +220,31 @@ fn a_node_gets_the_weight_and_zone_of_its_namesake_that_a_forced_epoch_has_remov
 }
 
 #[test]
+fn a_member_that_has_joined_in_full_is_unready_again_while_it_replaces_a_lost_one() {
+    let mut net = five(13);
+    let new = net.add(&[0]);
+    net.start(new);
+    await_admission(&mut net, new);
+    settle(&mut net, new);
+    net.kill(3);
+    net.run(40.0);
+    assert_eq!(unready(&net, new), None);
+    let replace = ProposedChange::Replace {
+        member: "n4".into(),
+        zone: None,
+        with: Some("n6".into()),
+        lost: true,
+    };
+    change(&mut net, 0, &[replace]).expect("decided");
+    net.run(5.0);
+    assert!(unready(&net, new).is_some());
+    assert!([0, 1, 2, 4].iter().all(|place| unready(&net, *place).is_none()));
+    settle(&mut net, new);
+    net.run(5.0);
+    assert_eq!(unready(&net, new), None);
+}
+
+#[test]
 fn only_the_new_member_is_unready_while_an_operator_replaces_one_that_is_down() {
     let mut net = five(11);
     change(&mut net, 0, &[ProposedChange::Manual(true)]).expect("decided");

@@ -130,12 +130,17 @@ fn a_rollback_waits_if_a_member_that_joined_after_the_backups_has_its_data() {
     assert!((0..3).all(|place| net.ring_of(place).is_none()));
     let said = format!("{:?}", net.machine(0).doctor());
     assert!(said.contains("n4 joined after the backups"), "{said}");
-    assert!(said.contains("For a whole rollback, stop n4, run `ringdove force-epoch"), "{said}");
+    assert!(
+        said.contains("For a whole rollback, stop n4 for 15 s, run `ringdove force-epoch"),
+        "{said}"
+    );
     let told = net.machine(later).doctor();
     assert!(told.len() == 1 && told[0].what.contains("joined since their backups"), "{told:?}");
 
     net.kill(later);
     net.run(20.0);
+    let said = format!("{:?}", net.machine(0).doctor());
+    assert!(said.contains("To accept the mixture, start n4 and ask again"), "{said}");
     let left = ["n1", "n2", "n3"].map(str::to_owned).to_vec();
     ask(&mut net, 0, Ask::Force { left }).expect("forced");
     assert!(net.run_until(seconds(60.0), |net| are_one_cluster(net, &[0, 1, 2])));
@@ -144,6 +149,12 @@ fn a_rollback_waits_if_a_member_that_joined_after_the_backups_has_its_data() {
     net.run(90.0);
     assert!(are_one_cluster(&net, &[0, 1, 2]));
     assert!(net.waiting(later).contains("was rolled back"), "{}", net.waiting(later));
+    assert!(net.nodes[later].view.as_ref().is_some_and(|view| view.is_retired));
+    let said = format!("{:?}", net.machine(0).doctor());
+    assert!(
+        said.contains("with an empty data directory") && !said.contains("--restored"),
+        "{said}"
+    );
     net.wipe(later);
     net.start(later);
     assert!(net.run_until(seconds(60.0), |net| are_one_cluster(net, &[0, 1, 2, 3])));

@@ -77,6 +77,7 @@ impl Nodes {
             ring,
             rolled_back: node.is_rolled_back && node.peer_is_up.values().any(|is_up| *is_up),
             memory_rollbacks: 0,
+            is_retired: false,
             is_avoided: node.is_avoided,
             late: node.late.clone(),
             peers: peers.collect(),

@@ -75,6 +75,7 @@ impl Nodes {
                 ring: Arc::clone(&ring),
                 rolled_back: false,
                 memory_rollbacks: 0,
+                is_retired: false,
                 is_avoided: false,
                 late: Vec::new(),
                 peers: others.map(|other| (MemberNumber(other), peer)).collect::<BTreeMap<_, _>>(),

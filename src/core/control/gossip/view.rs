@@ -154,6 +154,7 @@ impl Membership {
             ring: Arc::clone(&self.ring),
             rolled_back: self.rolled_back,
             memory_rollbacks: self.memory_rollbacks,
+            is_retired: false,
             is_avoided: self.is_avoided(self.me),
             late: self.late_members(),
             peers: peers.collect(),

@@ -158,10 +158,15 @@ impl RingDriver {
         let up = |number| members.is_up(number);
         let may_own = |number| members.may_own(number, core.me.now);
         let new = core.ready_joiners().filter(|card| ring.member_by_id(card.id).is_none());
-        let ring_changes: Vec<RingChange> =
+        let mut ring_changes: Vec<RingChange> =
             new.filter_map(|card| join_change(core, ring, card, up)).collect();
         // Nodes that start together are admitted together, so that each partition moves only once.
         let come = !ring_changes.is_empty() && join_batch_end(core, ring).is_none();
+        if come {
+            // A node is often added because a disk is full, and must take over what waits for that disk.
+            let full = ring.members.iter().map(|it| it.number).filter(|it| members.lacks_room(*it));
+            ring_changes.extend(full.map(RingChange::PassOver));
+        }
         let joined = come.then(|| apply_changes(ring, &ring_changes, may_own));
         if let Some(Ok(next)) = joined {
             return Ok(Some(next));

@@ -182,7 +182,8 @@ pub(in crate::control) enum Problem {
     /// A leaving member has hints left, for members that are down.
     LeavingWithHints { name: String, down: Vec<String>, back: RecoveryAdvice },
     /// A member left while it was down, and its data was not given up.
-    LeftWhileDown { name: String, id: String },
+    /// `is_rolled_back` says that the others went back to backups from before it joined.
+    LeftWhileDown { name: String, id: String, is_rolled_back: bool },
     /// Many actor IDs are out of use, but the ring does not list them yet.
     RetiredActors { count: usize, kept: RetirementBlocker },
 

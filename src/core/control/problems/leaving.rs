@@ -28,10 +28,11 @@ impl Diagnosis<'_> {
     }
 
     /// A member that left while it was down.
-    pub(in crate::control) fn left_away(&self, away: &Away) -> Found {
+    pub(in crate::control) fn left_away(&self, away: &Away, is_rolled_back: bool) -> Found {
         // Another node may have its name by now.
         let id = format!("{:.8}", away.id.to_string());
-        Problem::LeftWhileDown { name: away.name.clone(), id }.of_member(away.number)
+        Problem::LeftWhileDown { name: away.name.clone(), id, is_rolled_back }
+            .of_member(away.number)
     }
 
     /// Whether the members that answer would be a quorum of a ring without this member.

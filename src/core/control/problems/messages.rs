@@ -334,7 +334,11 @@ impl Problem {
                         .remedy(back.words())
                 }
             }
-            Problem::LeftWhileDown { name, id } => {
+            Problem::LeftWhileDown { name, id, is_rolled_back: true } => {
+                Words::fact(format!("{name} joined after the backups to which the cluster was rolled back."))
+                    .remedy(format!("Start it with an empty data directory, or forget it: `ringdove apply leave {id} --lost`."))
+            }
+            Problem::LeftWhileDown { name, id, .. } => {
                 Words::fact(format!("{name} was removed while it was down; its disk may have the only copy of some writes."))
                     .remedy(format!(
                         "Start it with --restored. If its disk is lost: `ringdove apply leave {id} --lost`."
@@ -533,7 +537,7 @@ fn stalled(partitions: &str, one: bool, stall: &Stall) -> Words {
         ))
         .effect("The space that is left is kept for clients' writes.")
         .remedy(format!(
-            "Free some space, or add a node. Or `ringdove abort`, which moves back what {name} has received."
+            "Free some space, or add a node. Or `ringdove abort`, which returns what {name} has received to the members that are up. Or `ringdove apply leave {name}`."
         )),
         Stall::Paused => Words::fact(format!(
             "{partitions} {} because rebalancing is paused.",

@@ -192,7 +192,16 @@ fn samples() -> Vec<Problem> {
         Problem::LeavingNeeded { name: name.clone(), back: back(false) },
         Problem::LeavingWithHints { name: name.clone(), down: none, back: back(false) },
         Problem::LeavingWithHints { name: name.clone(), down: some.clone(), back: back(false) },
-        Problem::LeftWhileDown { name: name.clone(), id: "12345678".to_owned() },
+        Problem::LeftWhileDown {
+            name: name.clone(),
+            id: "12345678".to_owned(),
+            is_rolled_back: false,
+        },
+        Problem::LeftWhileDown {
+            name: name.clone(),
+            id: "12345678".to_owned(),
+            is_rolled_back: true,
+        },
         Problem::FewReplicas { count: 3, zone: Some("west".to_owned()), wanted: 3, coming: true },
         Problem::FewReplicas { count: 3, zone: None, wanted: 3, coming: false },
         Problem::FewWritable { count: 3 },

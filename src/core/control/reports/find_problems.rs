@@ -192,7 +192,9 @@ impl Control {
         }));
         let leaving = ring.members.iter().filter(|member| member.leaving);
         found.extend(leaving.filter_map(|member| diagnosis.leaving_without_data(member.number)));
-        found.extend(ring.away.iter().map(|away| diagnosis.left_away(away)));
+        let former = self.core.me.state.former.as_ref();
+        let is_later = |id| former.is_some_and(|it| it.later_members.contains(&id));
+        found.extend(ring.away.iter().map(|away| diagnosis.left_away(away, is_later(away.id))));
         found.extend(self.actor_gc.problem(&self.core, &diagnosis));
         found.extend(diagnosis.placement());
         found.extend(diagnosis.breakage());

@@ -66,7 +66,11 @@ impl Control {
         }
         // Older members also take over from a lost one. But if they failed the probe, no node might be left.
         let restores = |at: &Partition| at.awaits(view.me) && lacks_replica(view, at);
-        if old.is_none() && !(state.is_filling && ring.partitions.iter().any(restores)) {
+        // The ring does not record whom `apply replace` has named, but that is usually the newest member.
+        let is_newest = ring.members.last().is_some_and(|it| it.number == view.me)
+            && ring.members.iter().any(|it| it.leaving && !view.is_up(it.number));
+        let takes_over = state.is_filling || is_newest;
+        if old.is_none() && !(takes_over && ring.partitions.iter().any(restores)) {
             return None;
         }
         let left = ring.partitions.iter().filter(|at| at.awaits(view.me)).count() as u64;

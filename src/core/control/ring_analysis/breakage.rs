@@ -139,6 +139,7 @@ pub(in crate::control) fn broken_policies(ring: &Ring) -> BTreeSet<BrokenPolicy>
         ring: Arc::new(ring.clone()),
         rolled_back: false,
         memory_rollbacks: 0,
+        is_retired: false,
         is_avoided: false,
         late: Vec::new(),
         peers: ring.members.iter().map(|member| (member.number, peer)).collect(),

@@ -7,12 +7,15 @@
 //! Invariant: unless this node is cut off, the last event of each service names its current
 //! primary. Not here: delivering the events (`subscriptions`).
 
-use super::topology::{Endpoint, Service, Topology};
+use std::collections::BTreeMap;
+
+use super::topology::{Endpoint, Topology};
 
 /// The primaries that this node has announced.
 #[derive(Debug, Default)]
 pub struct Switches {
-    announced: Vec<Service>,
+    /// By the names of their services.
+    announced: BTreeMap<String, Endpoint>,
     /// The nodes of the last topology.
     nodes: Vec<Endpoint>,
     /// The node that was lost last, and so is the most likely to run on the other side of a split.
@@ -25,21 +28,20 @@ impl Switches {
         let lost = self.nodes.iter().copied().find(|node| !topology.nodes.contains(node));
         self.last_lost = lost.or(self.last_lost);
         self.nodes.clone_from(&topology.nodes);
-        if self.announced.is_empty() && !topology.is_cut_off {
-            self.announced.clone_from(&topology.services);
-        }
+        let mut before = std::mem::take(&mut self.announced);
         let mut messages = Vec::new();
-        for (announced, current) in self.announced.iter_mut().zip(&topology.services) {
-            let old = announced.primary;
-            let new = match (topology.is_cut_off, topology.nodes.contains(&old)) {
+        for current in &topology.services {
+            let first = (!current.is_cut_off).then_some(current.primary);
+            let Some(old) = before.remove(&current.name).or(first) else { continue };
+            let new = match (current.is_cut_off, topology.nodes.contains(&old)) {
                 (false, _) => current.primary,
                 (true, true) => self.last_lost.unwrap_or(old),
                 (true, false) => old,
             };
-            announced.primary = new;
+            self.announced.insert(current.name.clone(), new);
             if new.addr != old.addr {
                 let [old, new] = [old, new].map(|node| format!("{} {}", node.ip(), node.port()));
-                messages.push(format!("{} {old} {new}", announced.name));
+                messages.push(format!("{} {old} {new}", current.name));
             }
         }
         messages

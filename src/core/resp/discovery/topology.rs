@@ -43,6 +43,8 @@ impl Endpoint {
 pub(in crate::resp) struct Service {
     pub name: String,
     pub primary: Endpoint,
+    /// Whether this node is in a minority that cannot serve the clients of this service.
+    pub is_cut_off: bool,
 }
 
 /// The nodes that this node names to Redis clients.
@@ -56,7 +58,7 @@ pub struct Topology {
     near: usize,
     /// The services, of which the first is also the primary of Cluster clients.
     pub(in crate::resp) services: Vec<Service>,
-    /// Whether this node is in a minority that cannot serve the default bucket, or has left.
+    /// Whether this node is in a minority that cannot serve database 0, or has left.
     pub(in crate::resp) is_cut_off: bool,
     has_left: bool,
 }
@@ -105,17 +107,26 @@ impl Topology {
             let from_there = home.iter().cycle().skip(place).take(home.len());
             from_there.filter(|it| takes_clients(it)).map(endpoint).next().unwrap_or(me)
         };
-        let main = MAIN_SERVICES.map(|name| Service { name: name.to_owned(), primary: primary(0) });
-        let numbered = (0..NUMBERED_SERVICES).map(|place| Service {
-            name: format!("ringdove-{}", place + 1),
-            primary: primary(place),
+        let minority = view_of_minority(ring, roster);
+        let bucket = ring.policies.redis().bucket_of(0);
+        let is_cut_off = (minority.as_ref())
+            .is_some_and(|view| view.is_cut_off(bucket.as_deref().unwrap_or(DEFAULT_BUCKET)));
+        let service = |name, place| Service { name, primary: primary(place), is_cut_off };
+        let main = MAIN_SERVICES.map(|name| service(name.to_owned(), 0));
+        let numbered =
+            (0..NUMBERED_SERVICES).map(|place| service(format!("ringdove-{}", place + 1), place));
+        // A minority may serve these buckets although it cannot serve database 0.
+        let policies = ring.policies.list().into_iter().filter(|(_, it)| it.available || it.local);
+        let of_buckets = policies.map(|(pattern, policy)| Service {
+            is_cut_off: minority.as_ref().is_some_and(|view| view.is_cut_off_under(&policy)),
+            ..service(format!("ringdove:{pattern}"), 0)
         });
         Some(Topology {
             me,
             near: if stays_in_zone { in_zone } else { nodes.len() },
             nodes,
-            services: main.into_iter().chain(numbered).collect(),
-            is_cut_off: is_cut_off(ring, roster),
+            services: main.into_iter().chain(numbered).chain(of_buckets).collect(),
+            is_cut_off,
             has_left: false,
         })
     }
@@ -145,21 +156,22 @@ fn is_site(ring: &Ring, zone: &str) -> bool {
     ring.partitions.iter().all(|partition| partition.row.iter().filter(is_near).count() > 1)
 }
 
-fn is_cut_off(ring: &Ring, roster: &Roster) -> bool {
+/// The view of a node that is in a minority; `None` for any other.
+fn view_of_minority(ring: &Ring, roster: &Roster) -> Option<View> {
     let up = roster.members.iter().filter(|entry| entry.is_up);
     if 2 * up.clone().count() >= ring.members.len() {
-        return false;
+        return None;
     }
     let peers =
         up.map(|entry| (entry.number, Peer { liveness: Liveness::Up, shards: 1 })).collect();
-    let view = View {
+    Some(View {
         me: roster.me,
         ring: Arc::new(ring.clone()),
         rolled_back: false,
         memory_rollbacks: 0,
+        is_retired: false,
         is_avoided: false,
         late: Vec::new(),
         peers,
-    };
-    view.is_cut_off(ring.policies.redis().bucket_of(0).as_deref().unwrap_or(DEFAULT_BUCKET))
+    })
 }

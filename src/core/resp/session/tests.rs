@@ -314,6 +314,7 @@ fn with_feature(feature: Feature, is_replica: bool) -> (Model, Vec<String>) {
         ring,
         rolled_back: false,
         memory_rollbacks: 0,
+        is_retired: false,
         is_avoided: false,
         late: Vec::new(),
         peers: BTreeMap::new(),

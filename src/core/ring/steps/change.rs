@@ -84,6 +84,9 @@ pub enum RingChange {
     /// The replicas that a member has received in the current rebalancing go back. This follows an
     /// abort.
     GiveBack(MemberNumber),
+    /// If the other changes need a new plan, that gives a member nothing more, and its unfinished
+    /// copies are undone.
+    PassOver(MemberNumber),
 }
 
 /// The next ring with all these changes applied, and goals that follow from them and from which
@@ -122,7 +125,11 @@ pub fn apply_changes(
     if anew && ring_changes.iter().any(|ring_change| needs_new_plan(ring_change, &next)) {
         // A new member may get partitions before gossip calls it up, because it has just said that
         // it is ready.
-        let may_own = |number| ring.member(number).is_none() || is_up(number);
+        let is_passed_over = |number| ring_changes.contains(&RingChange::PassOver(number));
+        let may_own =
+            |number| ring.member(number).is_none() || is_up(number) && !is_passed_over(number);
+        let numbers = ring.members.iter().map(|member| member.number);
+        numbers.filter(|it| is_passed_over(*it)).for_each(|it| undo_for(&mut next, it));
         set_goals(&mut next, may_own);
         // An abort needs goals for the members that still leave, but must start no other move.
         if ring_changes.iter().all(|it| matches!(it, RingChange::Abort | RingChange::GiveBack(_))) {
@@ -175,8 +182,8 @@ fn needs_new_plan(ring_change: &RingChange, next: &Ring) -> bool {
             | SettingChange::MapDatabase { .. }
             | SettingChange::Events { .. },
         ) => false,
-        // Its goals are the origins, and not planned.
-        RingChange::GiveBack(_) => false,
+        // These only adjust what other changes do.
+        RingChange::GiveBack(_) | RingChange::PassOver(_) => false,
         // An abort leaves no goals, except for members that leave anyway, and for replica sets that
         // must return to their size.
         RingChange::Abort => {
@@ -311,7 +318,7 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
         }
         RingChange::Revoke { tokens, only } => revoke(next, tokens, *only),
         RingChange::Setting(change) => setting::grant(next, change),
-        RingChange::Rebalance | RingChange::GiveBack(_) => Ok(()),
+        RingChange::Rebalance | RingChange::GiveBack(_) | RingChange::PassOver(_) => Ok(()),
         RingChange::Manual(manual) => {
             next.settings.manual = *manual;
             Ok(())

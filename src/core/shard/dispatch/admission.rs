@@ -44,6 +44,7 @@ impl Shard {
     fn admit_work(&mut self, bytes: usize) -> Result<(), FailureReason> {
         match &self.core.view {
             None => return Err(FailureReason::NoRing),
+            Some(view) if view.is_retired => return Err(FailureReason::NoRing),
             Some(view) if !view.is_member() => return Err(FailureReason::LeftCluster),
             Some(_) => {}
         }
@@ -74,7 +75,7 @@ impl Shard {
     pub(in crate::shard) fn has_room_for(&mut self, commands: usize, bytes: usize) -> bool {
         let (requests, held) = self.admitted();
         let config = &self.core.config;
-        self.core.view.as_ref().is_some_and(View::is_member)
+        self.core.view.as_ref().is_some_and(|view| view.is_member() && !view.is_retired)
             && self.reconnect.len() == 0
             && requests + commands <= config.requests_max
             && held + bytes as u64 <= config.request_bytes_max

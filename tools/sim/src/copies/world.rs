@@ -123,6 +123,7 @@ impl World {
                 ring: Arc::clone(ring),
                 rolled_back: false,
                 memory_rollbacks: 0,
+                is_retired: false,
                 is_avoided: false,
                 late: Vec::new(),
                 peers,

@@ -39,7 +39,7 @@ use crate::control::founding::{Founding, Pending};
 use crate::control::leader::leadership::Leadership;
 use crate::control::problems::Problem;
 use crate::control::register::{Founders, Output, Register, quorum, refound};
-use crate::ring::{Epoch, NodeId, Ring};
+use crate::ring::{Epoch, NodeId, Ring, View};
 use crate::rules::{Rule, holds};
 use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
 use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, MAX_IDS, NodeHistory};
@@ -444,6 +444,10 @@ impl Succession {
     /// voted for are remembered.
     fn give_up_id(&mut self, core: &mut Core) {
         let old = core.me.state.id;
+        if let Phase::Member(members) = &core.phase {
+            // The cluster may refuse the new ID, and writes that were acknowledged meanwhile would be lost.
+            core.effects.push(Effect::Publish(View { is_retired: true, ..members.view() }));
+        }
         // Copy the register's votes first, so that the new ID remembers any ring that they may have
         // chosen.
         core.me.state.keep(core.register.kept());

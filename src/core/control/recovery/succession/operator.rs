@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use super::Succession;
 use crate::control::core::Core;
 use crate::control::leader::leadership::Leadership;
-use crate::control::recovery::recent_nodes::{RecentNode, Successors, ring_order};
+use crate::control::recovery::recent_nodes::{Mixture, RecentNode, Successors, ring_order};
 use crate::control::register::quorum;
 use crate::control::ring_analysis::member_names;
 use crate::control::ring_analysis::shares::percent;
@@ -131,16 +131,23 @@ impl Succession {
         let own = core.me.config.advertise;
         let addr = self.member_to_force(core, base).map_or(own, |card| card.addr);
         let command = force(addr, founders.keys().map(called).collect());
-        if let Some(mixture) = self.recent.mixture(core, base).filter(|_| missing.is_empty()) {
+        // The later members may have been stopped with all others, and not started again.
+        let are_later = |it: &Mixture| missing.iter().all(|id| it.later.contains(id));
+        if let Some(mixture) = self.recent.mixture(core, base).filter(are_later) {
             let later = Vec::from_iter(mixture.later.iter().map(called)).join(", ");
             let restored = founders.keys().filter(|id| !mixture.later.contains(id));
             let what = format!(
                 "{begins}; {later} joined after the backups, so only {} of the keys would go back",
                 percent(mixture.slots)
             );
+            let accept = if missing.is_empty() {
+                format!("run {command}")
+            } else {
+                format!("start {later} and ask again")
+            };
             let next = format!(
-                "For a whole rollback, stop {later}, run {}, and start {later} with no data. To accept the mixture, \
-                 run {command}.",
+                "For a whole rollback, stop {later} for 15 s, run {}, and start {later} with no data. To accept the \
+                 mixture, {accept}.",
                 force(own, restored.map(called).collect())
             );
             return Some((what, next));

@@ -9,7 +9,7 @@ pub(super) mod sentinel;
 #[cfg(test)]
 mod tests;
 
-use crate::resp::discovery::Topology;
+use crate::resp::discovery::topology::{Service, Topology};
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, refusal};
 use crate::wire::{Denial, FailureReason, Response};
@@ -24,6 +24,15 @@ fn check_token(settings: &Settings) -> Result<(), Reply> {
 
 /// The nodes to name. After an error from here, client libraries ask the next node that they know.
 fn topology(settings: &Settings) -> Result<&Topology, Reply> {
+    topology_for(settings, |_| false)
+}
+
+/// The same for a client of some services. A node that is cut off answers if it serves one of them.
+fn topology_for(
+    settings: &Settings,
+    is_wanted: impl Fn(&Service) -> bool,
+) -> Result<&Topology, Reply> {
+    let serves = |it: &Topology| it.services.iter().any(|it| !it.is_cut_off && is_wanted(it));
     check_token(settings)?;
     settings.discovery.check_not_left()?;
     match settings.discovery.topology.as_deref() {
@@ -32,9 +41,10 @@ fn topology(settings: &Settings) -> Result<&Topology, Reply> {
              another node, and see `ringdove status`"
                 .to_owned(),
         )),
-        Some(topology) if topology.is_cut_off => Err(Reply::Error(
+        Some(topology) if topology.is_cut_off && !serves(topology) => Err(Reply::Error(
             "CLUSTERDOWN this node reaches too few members, so it names no primary; ask another \
-             node, or let it serve alone with `ringdove bucket set default --available`"
+             node, or let it serve alone with `ringdove bucket set default --available`. Sentinel \
+             clients of another available bucket can use the service ringdove:BUCKET"
                 .to_owned(),
         )),
         Some(topology) => Ok(topology),

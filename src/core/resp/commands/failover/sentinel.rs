@@ -1,14 +1,15 @@
 //! `SENTINEL` and `ROLE`: every node acts as a sentinel, and as a primary. Not here: the events
 //! (`discovery::switches`).
 
-use super::{help, not_supported, topology};
+use super::{help, not_supported, topology, topology_for};
 use crate::resp::discovery::topology::{Endpoint, Service, Topology};
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, unknown_subcommand, wrong_arity};
 
-const HELP: [&str; 7] = [
+const HELP: [&str; 8] = [
     "SENTINEL <subcommand>. The services are ringdove, mymaster, and ringdove-1 to ringdove-16.",
+    "A bucket with an available or local policy has the service ringdove:<bucket>.",
     "GET-MASTER-ADDR-BY-NAME <service>: the address of the node to use",
     "MASTER <service>: that node in detail",
     "MASTERS: that node for each service",
@@ -20,8 +21,19 @@ const HELP: [&str; 7] = [
 /// `SENTINEL subcommand`
 pub fn sentinel(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let what = String::from_utf8_lossy(&arguments[1]).to_ascii_uppercase();
+    let settings = &*settings;
+    let topology_of = |name: &[u8]| {
+        let topology = topology_for(settings, |it| it.name.as_bytes() == name)?;
+        if service(topology, name).is_ok_and(|it| it.is_cut_off) {
+            return Err(Reply::Error(
+                "CLUSTERDOWN this node reaches too few replicas of that bucket; ask another node"
+                    .to_owned(),
+            ));
+        }
+        Ok(topology)
+    };
     let reply = match (what.as_str(), &arguments[2..]) {
-        ("GET-MASTER-ADDR-BY-NAME", [name]) => match service(topology(settings)?, name) {
+        ("GET-MASTER-ADDR-BY-NAME", [name]) => match service(topology_of(name)?, name) {
             Ok(Service { primary, .. }) => Reply::Array(vec![
                 Reply::text(primary.ip()),
                 Reply::text(primary.port().to_string()),
@@ -30,20 +42,21 @@ pub fn sentinel(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             Err(_) => Reply::Null,
         },
         ("MASTER", [name]) => {
-            let topology = topology(settings)?;
+            let topology = topology_of(name)?;
             primary(topology, service(topology, name)?)
         }
         ("MASTERS", []) => {
-            let topology = topology(settings)?;
-            Reply::Array(topology.services.iter().map(|it| primary(topology, it)).collect())
+            let topology = topology_for(settings, |_| true)?;
+            let served = topology.services.iter().filter(|it| !it.is_cut_off);
+            Reply::Array(served.map(|it| primary(topology, it)).collect())
         }
         ("REPLICAS" | "SLAVES", [name]) => {
-            let topology = topology(settings)?;
+            let topology = topology_of(name)?;
             let primary = service(topology, name)?.primary;
             Reply::Array(topology.replicas(primary).map(|it| replica(it, primary)).collect())
         }
         ("SENTINELS", [name]) => {
-            let topology = topology(settings)?;
+            let topology = topology_of(name)?;
             service(topology, name)?;
             let others = topology.nodes.iter().filter(|node| **node != topology.me);
             Reply::Array(others.map(|it| instance(it.id(), *it, "sentinel", &[])).collect())

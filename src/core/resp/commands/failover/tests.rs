@@ -174,6 +174,35 @@ fn a_minority_names_a_primary_only_if_it_serves_the_default_bucket() {
 }
 
 #[test]
+fn a_node_that_is_cut_off_names_itself_only_for_the_buckets_that_it_serves() {
+    let mut ring = ring("aaa", 3);
+    let available = ring::BucketPolicy { available: true, ..Default::default() };
+    let local = ring::BucketPolicy { local: true, ..Default::default() };
+    for (pattern, policy) in [("carts", available), ("cache-*", available), ("orders", local)] {
+        ring.policies.set(&pattern.parse().expect("a pattern"), Some(policy));
+    }
+    let mut session = session(Some(seen(&ring, 2, &[1, 3])));
+    let mut ask = |line: &str| ask(&mut session, &format!("SENTINEL {line}"));
+    for name in ["ringdove:carts", "ringdove:cache-*"] {
+        assert_eq!(ask(&format!("GET-MASTER-ADDR-BY-NAME {name}")), "*2 $9 127.0.0.1 $4 7402");
+        assert_eq!(ask(&format!("SENTINELS {name}")), "*0");
+    }
+    for name in ["ringdove", "ringdove-1", "ringdove:orders", "ringdove:other"] {
+        assert!(ask(&format!("GET-MASTER-ADDR-BY-NAME {name}")).starts_with("-CLUSTERDOWN "));
+    }
+    assert!(ask("MASTERS").starts_with("*2 *20 "));
+
+    let mut switches = Switches::default();
+    switches.update(&seen(&ring, 2, &[]));
+    switches.update(&seen(&ring, 2, &[3]));
+    let mut events = switches.update(&seen(&ring, 2, &[1, 3]));
+    events.sort();
+    let moved = |name| format!("ringdove:{name} 127.0.0.1 7401 127.0.0.1 7402");
+    events.retain(|it| it.ends_with("7402"));
+    assert_eq!(events, [moved("cache-*"), moved("carts")]);
+}
+
+#[test]
 fn a_minority_sends_its_subscribers_to_the_other_side() {
     let ring = ring("aaaaa", 3);
     let mut switches = Switches::default();
@@ -300,6 +329,7 @@ fn nothing_is_published_while_members_may_be_of_an_older_release() {
         ring: Arc::new(ring),
         rolled_back: false,
         memory_rollbacks: 0,
+        is_retired: false,
         is_avoided: false,
         late: Vec::new(),
         peers: Default::default(),

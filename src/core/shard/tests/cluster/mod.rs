@@ -341,6 +341,7 @@ impl Cluster {
             ring: self.behind.get(&node).unwrap_or(&self.ring).clone(),
             rolled_back: false,
             memory_rollbacks: self.memory_rollbacks.get(&node).copied().unwrap_or(0),
+            is_retired: false,
             is_avoided: false,
             late: Vec::new(),
             peers: others.map(peer).collect(),
