@@ -29,9 +29,10 @@ use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use super::dial::DialedConnection;
 use super::heartbeat::{Heartbeat, Step};
 use super::permits::{Permit, Permits};
+use crate::ring::{Epoch, Token};
 use crate::rt::{self, TcpStream};
 use crate::security::{ReadingHalf, WritingHalf};
-use crate::wire::{self, Frame, HEARTBEAT_ID, Request, Response, Welcome, WireError};
+use crate::wire::{self, Frame, HEARTBEAT_ID, Question, Request, Response, Welcome, WireError};
 
 /// The limit of requests in flight on one connection. A node serves no more than this per
 /// connection.
@@ -44,6 +45,9 @@ const READ_BYTES: usize = 64 * 1024;
 const SWEEP_INTERVAL: Duration = Duration::from_millis(50);
 /// The same for a connection of waits, which nearly always has a request in flight.
 const WAIT_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A timeout makes the client leave its node, which only the program's own requests should.
+const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The requests that a connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,7 +89,8 @@ pub(super) struct Connection {
     wake_writer: Sender<()>,
     wake_sweeper: Sender<()>,
     wake_watcher: Sender<()>,
-    /// The index of the endpoint that was dialled. For a replica it is the number of endpoints.
+    watched: Receiver<()>,
+    /// The index of the endpoint that was dialled. A replica's is none of theirs.
     pub(super) endpoint: usize,
     pub(super) welcome: Welcome,
 }
@@ -266,16 +271,10 @@ impl Shared {
 
 impl Connection {
     /// Starts the tasks of a connection that was just opened.
-    pub(super) fn start(
-        endpoint: usize,
-        opened: DialedConnection,
-        heartbeat: Option<Heartbeat>,
-        carries: Carries,
-    ) -> Self {
+    pub(super) fn start(endpoint: usize, opened: DialedConnection, carries: Carries) -> Self {
         let DialedConnection { stream, welcome, buffer } = opened;
         let permits = Permits::new(IN_FLIGHT_MAX);
-        let is_watched = heartbeat.is_some();
-        let state = Mutex::new(State { heartbeat, ..State::default() });
+        let state = Mutex::default();
         let shared =
             Shared { state, permits, carries, reads: AtomicU64::new(0), epoch: AtomicU32::new(0) };
         let shared = Arc::new(shared);
@@ -287,11 +286,34 @@ impl Connection {
         rt::spawn(read(reading, socket, buffer, Arc::clone(&shared))).detach();
         rt::spawn(sweep(Arc::clone(&shared), swept)).detach();
         let (wake_watcher, watched) = async_channel::bounded(1);
-        if is_watched {
-            let (shared, wake_writer) = (Arc::clone(&shared), wake_writer.clone());
-            rt::spawn(watch(shared, welcome.protocol, wake_writer, watched)).detach();
+        Connection { shared, wake_writer, wake_sweeper, wake_watcher, watched, endpoint, welcome }
+    }
+
+    /// Begins to send heartbeats, unless it does already. Their interval follows from the timeout.
+    pub(super) fn start_heartbeats(&self, connect_timeout: Duration) {
+        let mut state = self.shared.state();
+        if state.heartbeat.is_some() {
+            return;
         }
-        Connection { shared, wake_writer, wake_sweeper, wake_watcher, endpoint, welcome }
+        state.heartbeat = Some(Heartbeat::new(connect_timeout, Instant::now()));
+        drop(state);
+        let shared = Arc::clone(&self.shared);
+        let protocol = self.welcome.protocol;
+        rt::spawn(watch(shared, protocol, self.wake_writer.clone(), self.watched.clone())).detach();
+    }
+
+    /// Asks a question that no request of the program waits for.
+    pub(super) async fn ask_in_background(
+        self: &Arc<Self>,
+        question: Question,
+    ) -> Option<Response> {
+        let token = Token(0);
+        let message = Request::Question(question);
+        let mut frame = Frame { slot: token.slot(), epoch: Epoch(0), request: 0, token, message };
+        let reply = Instant::now() + BACKGROUND_TIMEOUT;
+        let deadlines =
+            Deadlines { reply, silence: None, needs_live_node: false, exceeds_limit: false };
+        self.send(&mut frame, deadlines).await.ok()?.await.ok()
     }
 
     /// Whether new requests may use this connection.

@@ -62,7 +62,7 @@ pub enum RequestError {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DialFailure {
-    /// `host:port` as it was given.
+    /// `host:port` as it was given, or the address of a member.
     pub endpoint: String,
     /// The reason, in English.
     pub why: String,

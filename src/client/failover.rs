@@ -10,6 +10,8 @@
 
 use std::time::{Duration, Instant};
 
+use super::endpoints::MEMBERS_MAX;
+
 /// The index of the endpoint that a client fails back to.
 pub(super) const PREFERRED_ENDPOINT: usize = 0;
 /// The average time that a client waits before it fails back.
@@ -21,6 +23,7 @@ const FAILBACK_DELAY_MAX: Duration = Duration::from_secs(480);
 #[derive(Debug)]
 pub(super) struct FailoverOrder {
     /// For each endpoint, whether its last use ended without a connection or without a reply.
+    /// The places for members follow.
     failed: Vec<bool>,
     /// Whether any endpoint has accepted this client.
     has_connected: bool,
@@ -32,10 +35,10 @@ pub(super) struct FailoverOrder {
 }
 
 impl FailoverOrder {
-    /// The state for `count` endpoints, none of which has been tried yet.
+    /// The state for `count` given endpoints, none of which has been tried yet.
     pub(super) fn new(count: usize) -> Self {
         FailoverOrder {
-            failed: vec![false; count],
+            failed: vec![false; count + MEMBERS_MAX],
             has_connected: false,
             failback_at: None,
             failback_delay: FAILBACK_DELAY_MIN,
@@ -45,12 +48,25 @@ impl FailoverOrder {
 
     /// The order of the next round of dialling. It starts at the preferred endpoint until the
     /// client has connected once, and at a random one after that. Endpoints that failed at their
-    /// last use go to the end.
-    pub(super) fn order(&self, random: usize) -> Vec<usize> {
-        let count = self.failed.len();
-        let from = if self.has_connected { random % count } else { PREFERRED_ENDPOINT };
-        let mut order: Vec<usize> = (0..count).map(|step| (from + step) % count).collect();
-        order.sort_by_key(|at| self.failed[*at]);
+    /// last use go to the end. `has_member` says which places for members are taken.
+    pub(super) fn order(&self, random: usize, has_member: impl Fn(usize) -> bool) -> Vec<usize> {
+        let count = self.failed.len() - MEMBERS_MAX;
+        let rotated = |mut order: Vec<usize>, from: usize| {
+            let from = from.checked_rem(order.len()).unwrap_or(0);
+            order.rotate_left(from);
+            order.sort_by_key(|at| self.failed[*at]);
+            order
+        };
+        let from = if self.has_connected { random } else { PREFERRED_ENDPOINT };
+        let mut order = rotated((0..count).collect(), from);
+        let members = (count..self.failed.len()).filter(|at| has_member(*at));
+        let mut members = rotated(members.collect(), random).into_iter();
+        // Only one member goes before the endpoints that have failed. Behind NAT no member may
+        // answer, and each would delay the return to an endpoint that has merely restarted.
+        if let Some(first) = members.next() {
+            order.insert(order.partition_point(|at| !self.failed[*at]), first);
+        }
+        order.extend(members);
         order
     }
 
@@ -118,16 +134,29 @@ mod tests {
     fn endpoints_that_failed_come_last() {
         let now = Instant::now();
         let mut failover = FailoverOrder::new(3);
-        assert_eq!(failover.order(2), [0, 1, 2], "as given at first");
+        assert_eq!(failover.order(2, |_| false), [0, 1, 2], "as given at first");
         failover.on_dial(0);
-        assert_eq!(failover.order(2), [1, 2, 0], "the round was cancelled");
+        assert_eq!(failover.order(2, |_| false), [1, 2, 0], "the round was cancelled");
         failover.on_connected(0, now, 0.5);
         failover.on_disconnected(0, now);
-        assert_eq!(failover.order(1), [1, 2, 0]);
-        assert_eq!(failover.order(2), [2, 1, 0], "clients spread over the others");
+        assert_eq!(failover.order(1, |_| false), [1, 2, 0]);
+        assert_eq!(failover.order(2, |_| false), [2, 1, 0], "clients spread over the others");
         failover.on_connected(2, now, 0.5);
         failover.on_disconnected(2, now);
-        assert_eq!(failover.order(0), [1, 0, 2]);
+        assert_eq!(failover.order(0, |_| false), [1, 0, 2]);
+    }
+
+    #[test]
+    fn one_member_is_tried_before_the_endpoints_that_failed() {
+        let now = Instant::now();
+        let mut failover = FailoverOrder::new(2);
+        let has_member = |at| at != 3;
+        failover.on_connected(0, now, 0.5);
+        failover.on_disconnected(0, now);
+        assert_eq!(failover.order(0, has_member), [1, 2, 0, 4, 5]);
+        assert_eq!(failover.order(1, has_member), [1, 4, 0, 5, 2], "clients spread over them");
+        [1, 2].into_iter().for_each(|at| failover.on_dial(at));
+        assert_eq!(failover.order(0, has_member), [4, 0, 1, 5, 2]);
     }
 
     #[test]

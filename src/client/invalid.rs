@@ -70,7 +70,7 @@ pub enum InvalidRequest {
     NotARequest(Kind),
     /// The request does not fit into a frame.
     Encoding(WireError),
-    /// The reason was converted from a [`ClientError`](super::ClientError), which has only English.
+    /// A reason that has only English, such as one that was converted from a [`ClientError`](super::ClientError).
     #[non_exhaustive]
     Other {
         /// What is wrong.

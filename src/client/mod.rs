@@ -23,6 +23,13 @@
 //! is awaited. Up to 256 requests are in flight on each connection, and their replies come in any
 //! order.
 //!
+//! # Updates and retries
+//!
+//! [`Client::update`] reads a key, passes its values to a function, and writes the result so that it
+//! replaces exactly those. It retries through the failure of a node. A plain [read](GetRequest::retry_for)
+//! or [write](PutRequest::retry_for) can ask for the same retries. [A shopping
+//! cart](crate::docs::cart) shows both.
+//!
 //! # Counters and collections
 //!
 //! A [`Counter`], [`Map`], [`Set`] or [`SortedSet`] merges concurrent writes by itself, so it never
@@ -85,13 +92,17 @@
 //!
 //! A request goes to the connected node instead if no such replica is up, accepts a connection at
 //! the address that `ringdove members` shows, and answers promptly. So does a request that a
-//! replica has refused, and every request of a client whose token may not read the ring.
-//! [`Client::endpoints_only`] turns routing off.
+//! replica has refused. [`Client::endpoints_only`] turns routing off.
 //!
 //! # Failover
 //!
 //! When the connection breaks, or a reply does not come in time, the next request connects to
 //! another endpoint. The client fails back to the first endpoint after about half a minute.
+//!
+//! Besides the endpoints that it was given, the client uses up to four members as endpoints. It
+//! chooses them in the zone of its node, unless that is alone there, and follows them as members
+//! join and leave. [`Client::endpoints_only`] turns that off.
+//!
 //! Requests in flight end like this:
 //!
 //! - A read or a question is retried at another node until its timeout.
@@ -101,7 +112,7 @@
 //! A request that a node refuses because it is not ready is retried until its timeout. A write that
 //! a node refuses because its disk is full or has failed is retried at another node.
 //!
-//! A client with several endpoints does two more things:
+//! A client that knows several nodes does two more things:
 //!
 //! - A request that a node refuses for lack of replicas is retried once at each other endpoint,
 //!   because that node may be cut off. The client stays with the node that serves it. If none does,
@@ -141,6 +152,7 @@ mod conditional;
 mod connection;
 mod dial;
 mod direct;
+mod endpoints;
 mod error;
 mod failover;
 mod heartbeat;
@@ -155,6 +167,7 @@ mod renew;
 mod request;
 mod response;
 mod retry_policy;
+mod retrying;
 mod ring_changes;
 mod routes;
 mod serial;
@@ -167,6 +180,7 @@ mod submit;
 mod tests;
 mod transaction;
 mod types;
+mod update;
 mod watch;
 
 use std::marker::PhantomData;
@@ -187,6 +201,7 @@ pub use lease::{
 pub use renew::{RenewRequest, RenewResponse};
 pub use request::{GetRequest, PutRequest};
 pub use response::{GetResponse, PutResponse};
+pub use retrying::Retrying;
 pub use serial::{SerialGetRequest, Versioned};
 pub use stable::StableRequest;
 pub use submit::Pending;
@@ -194,6 +209,7 @@ pub use transaction::{TransactionRequest, TransactionResponse};
 #[cfg(feature = "cli")]
 pub(crate) use types::Terms;
 pub use types::{CommandRequest, CommandResponse, Counter, Map, Page, Selection, Set, SortedSet};
+pub use update::{Update, UpdateRequest};
 pub use watch::{Feed, FeedEvent, FeedRequest, KeyWatch, WatchRequest};
 
 // The types that the items above name, so that a program needs none of the internal modules.
@@ -293,7 +309,8 @@ impl Client {
 
 impl Client<RequestError> {
     /// Connects to the first endpoint that accepts this client. An endpoint is `host:port`, with a
-    /// host name or an address. Nodes that are already serving are preferred.
+    /// host name or an address. Nodes that are already serving are preferred. One endpoint is enough,
+    /// because the client then [fails over](self#failover) to the other members too.
     ///
     /// A cluster with a secret needs `credentials`. Then all traffic is encrypted, and each node
     /// must prove that it has the secret before the client sends it anything.
@@ -303,11 +320,18 @@ impl Client<RequestError> {
         credentials: Option<Credentials>,
     ) -> Result<Self, RequestError> {
         let limit = options.connect_timeout;
-        Client::open_within(limit, endpoints, options, credentials).await
+        let client = Client::open_within(limit, endpoints, options, credentials).await?;
+        client.follow_members().await;
+        Ok(client)
+    }
+
+    /// Lets a client from [`Client::open_within`] fail over to the members of its cluster.
+    pub(crate) async fn follow_members(&self) {
+        self.pool.follow_members().await;
     }
 
     /// Like [`Client::open`], but each endpoint may take `limit` to accept this client. The client still
-    /// fails over as soon as [`ClientOptions::connect_timeout`] has it.
+    /// fails over as soon as [`ClientOptions::connect_timeout`] has it, but only to its endpoints.
     pub(crate) async fn open_within<S: AsRef<str>>(
         limit: Duration,
         endpoints: &[S],
@@ -352,9 +376,9 @@ impl<E: From<RequestError>> Client<E> {
 
     /// A clone that sends all requests to an endpoint, and never connects to other members. Use it
     /// if clients must stay behind a proxy, or if there are too many of them for a connection from
-    /// each to every node.
+    /// each to every node. Drop the original, which goes on following the members.
     pub fn endpoints_only(&self) -> Self {
-        Client { is_routed: false, ..self.with_error_type() }
+        Client { pool: self.pool.restricted(), is_routed: false, ..self.with_error_type() }
     }
 
     /// A clone that multiplies the deadlines which [`ClientOptions`] cannot state: the wait for a ring

@@ -6,6 +6,7 @@ mod failover;
 mod heartbeats;
 mod node;
 mod refusals;
+mod retries;
 mod stable;
 mod ttl;
 
@@ -35,8 +36,20 @@ fn connect(endpoints: &[&str]) -> Result<Client, ClientError> {
     let connect_timeout = TEST_TIMEOUT;
     let options =
         ClientOptions { name: "till-3".to_owned(), connect_timeout, ..ClientOptions::default() };
-    // A script does not expect to be asked for the ring.
-    block_on(Client::connect(endpoints, options)).map(|client| client.endpoints_only())
+    connect_as(endpoints, options)
+}
+
+fn connect_as(endpoints: &[&str], options: ClientOptions) -> Result<Client, ClientError> {
+    Ok(open_as(endpoints, options)?.with_error_type())
+}
+
+/// A script does not expect to be asked for the members or the ring.
+fn open_as(
+    endpoints: &[&str],
+    options: ClientOptions,
+) -> Result<Client<RequestError>, RequestError> {
+    let opening = Client::open_within(options.connect_timeout, endpoints, options, None);
+    block_on(opening).map(|client| client.endpoints_only())
 }
 
 fn key(name: &str) -> Key {

@@ -208,3 +208,20 @@ fn a_database_is_mapped_listed_exported_and_unmapped() {
         run(wrong).with(2);
     }
 }
+
+#[test]
+fn the_buckets_that_have_keys_are_listed() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    assert_eq!(peer.typed("bucket used").with(0).out, "");
+    let many = String::from_iter((0..200).map(|number| format!("k{number}\tv\n")));
+    peer.fed(&["put", "--lines", "-", "-b", "cart"], many.as_bytes()).with(0);
+    for line in ["put k v", "put k v -b cart-2", "put k v -b carts", "set add k m -b serial:a"] {
+        peer.typed(line).with(0);
+    }
+    peer.typed("put k v -b gone").with(0);
+    peer.typed("delete k -b gone").with(0);
+    let names = ["cart", "cart-2", "carts", "default", "serial:a"];
+    assert_eq!(peer.typed("bucket used").with(0).out, names.join("\n") + "\n");
+    assert_eq!(peer.typed("bucket used -o json").with(0).json()["buckets"], json!(names));
+}

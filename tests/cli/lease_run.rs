@@ -167,8 +167,8 @@ fn commands_under_one_lease_take_turns_with_growing_numbers() {
 #[test]
 fn the_lease_outlasts_a_dead_node_and_is_lost_without_a_majority() {
     let mut three = Three::start();
-    let all = [0, 1, 2].map(|node| three.at(node).addr.clone()).join(",");
-    let stubborn = Stubborn::start(&all, "--ttl 8s --holder ann");
+    // It knows only the node that dies.
+    let stubborn = Stubborn::start(&three.at(0).addr, "--ttl 8s --holder ann");
     three.peers[0] = None;
     // The wait is longer than the TTL, so only renewals at another node can keep the lease.
     let rival = three.at(1).typed("lease acquire job --wait 9s --timeout 30s").with(9);

@@ -188,6 +188,24 @@ fn contexts_replace_what_was_read_and_nothing_else() {
 }
 
 #[test]
+fn a_context_can_be_printed_alone() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let empty = peer.typed("get k --only-context").with(3).out;
+    let written = peer.typed(&format!("put k tea --only-context --context {}", empty.trim()));
+    let written = written.with(0).out;
+    assert_eq!(peer.typed(&format!("get k --floor {}", written.trim())).with(0).out, "tea");
+    peer.typed("put k milk --blind").with(0);
+    let both = peer.typed("get k --only-context").with(0).out;
+    assert_eq!(peer.typed("get k -o json").with(0).json()["context"], both.trim());
+    assert_eq!(peer.typed("get k --only-context -o json").with(0).json()["context"], both.trim());
+    peer.typed(&format!("put k honey --context {}", both.trim())).with(0);
+    assert_eq!(peer.typed("get k").with(0).out, "honey");
+    peer.typed("counter add visits 1").with(0);
+    assert_eq!(peer.typed("get visits --only-context").with(7).out, "");
+}
+
+#[test]
 fn the_cluster_is_shown_in_the_promised_shapes() {
     let dir = directory();
     let peer = Peer::start(dir.path());

@@ -267,3 +267,13 @@ fn invalid_arguments_are_refused_before_anything_is_sent() {
     assert!(port.is_untouched());
     assert_eq!(std::fs::read_to_string(notes).expect("the file"), "not a cursor");
 }
+
+#[test]
+fn a_watch_outlives_its_only_endpoint() {
+    let mut three = Three::start();
+    let watcher = watch(&three.at(0).addr, "k");
+    assert_eq!(watcher.line(), format!("{ABSENT}\tabsent"));
+    three.peers[0] = None;
+    three.at(1).typed("put k tea").with(0);
+    until(&watcher, "\tvalue\ttea");
+}

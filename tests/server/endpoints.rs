@@ -1,12 +1,13 @@
-//! The Rust client and the command, when the first of their endpoints is cut off from the others.
+//! The Rust client and the command, when their endpoints are cut off, fail or are replaced.
 
-use ringdove::client::{Client, Level, RequestError};
+use std::collections::BTreeSet;
+
+use ringdove::client::{Client, GetResponse, Level, ProposedChange, RequestError, Update};
 use ringdove::rt::{self, block_on};
 use ringdove::server::NodeConfig;
 
-use super::{Cluster, get, key, values};
-use crate::tools::client_options;
-use crate::tools::ringdove_command;
+use super::{Cluster, eventually, get, key, put, values};
+use crate::tools::{TIMEOUT, client_options, ringdove_command};
 
 #[test]
 fn clients_move_on_from_a_node_that_is_cut_off() {
@@ -72,7 +73,7 @@ fn a_client_does_not_fail_over_to_another_cluster() {
     let [mut ours, theirs] = [(); 2].map(|()| Cluster::start(&[1]));
     let endpoints = [&ours, &theirs].map(|it| it.addrs[0].to_string());
     let client = block_on(Client::connect(&endpoints, client_options())).unwrap();
-    crate::put(&client, "k", "ours", Level::One);
+    put(&client, "k", "ours", Level::One);
     ours.nodes[0].take().unwrap().stop();
     let error = get(&client, "k", Level::One).unwrap_err();
     assert!(error.to_string().contains("belongs to another cluster"), "{error}");
@@ -86,12 +87,92 @@ fn a_client_does_not_fail_over_to_another_cluster() {
         ..config
     });
     let lease = client.lease(&ringdove::key::Key::new("serial:default", b"job").unwrap());
-    let error =
-        block_on(lease.acquire(crate::tools::TIMEOUT).wait(std::time::Duration::MAX).send())
-            .unwrap_err();
+    let error = block_on(lease.acquire(TIMEOUT).wait(std::time::Duration::MAX).send()).unwrap_err();
     assert!(error.to_string().contains("belongs to another cluster"), "{error}");
     stranger.stop();
     ours.start_node(0);
     ours.wait_until_whole();
     assert_eq!(values(&get(&client, "k", Level::One).unwrap()), ["ours"]);
+}
+
+#[test]
+fn one_endpoint_is_enough_unless_the_client_is_restricted_to_it() {
+    let mut cluster = Cluster::start(&[1, 1, 1]);
+    let [dead, split] = [(); 2].map(|()| cluster.usual_client(0));
+    let restricted = dead.endpoints_only();
+    put(&restricted, "k", "v", Level::All);
+    cluster.cut_off_first();
+    assert_eq!(values(&get(&split, "k", Level::Quorum).unwrap()), ["v"]);
+    get(&restricted, "k", Level::Quorum).unwrap_err();
+
+    cluster.nodes[0].take().unwrap().kill();
+    assert_eq!(values(&get(&dead, "k", Level::Quorum).unwrap()), ["v"]);
+    let error = RequestError::from(get(&restricted, "k", Level::One).unwrap_err());
+    let RequestError::Unreachable { tried, .. } = error else { panic!("{error}") };
+    assert_eq!(tried.len(), 1);
+}
+
+#[test]
+fn an_idle_client_follows_the_cluster_while_all_its_first_nodes_are_replaced() {
+    let mut cluster = Cluster::start(&[1, 1]);
+    let client = cluster.usual_client(0);
+    put(&client, "k", "v", Level::All);
+    for old in 0..2 {
+        cluster.add_node(1);
+        let new = cluster.nodes.len() - 1;
+        cluster.wait_for(new, |status| status.members == 3 && status.health == "healthy");
+        let leave = ProposedChange::Leave { member: format!("n{old}"), lost: false };
+        block_on(cluster.client(new).apply(vec![leave])).unwrap();
+        cluster.wait_for(new, |status| status.members == 2 && status.health == "healthy");
+        eventually("the client has left the old node", || match client.node() {
+            Some(node) if node.name[1..].parse::<usize>().unwrap() > old => Ok(()),
+            other => Err(format!("{other:?}")),
+        });
+        cluster.nodes[old].take().unwrap().stop();
+    }
+    assert_eq!(values(&get(&client, "k", Level::Quorum).unwrap()), ["v"]);
+}
+
+#[test]
+fn updates_merge_siblings_and_lose_nothing_while_their_node_is_killed() {
+    const WRITERS: usize = 3;
+    const UPDATES: usize = 30;
+    let mut cluster = Cluster::start(&[1, 1, 1]);
+    let lines = |read: &GetResponse| {
+        let values = values(read);
+        BTreeSet::from_iter(values.iter().flat_map(|it| it.lines()).map(str::to_owned))
+    };
+    let (halfway, is_halfway) = std::sync::mpsc::channel();
+    let writers = (0..WRITERS).map(|writer| {
+        let client = cluster.usual_client(0);
+        let halfway = halfway.clone();
+        rt::spawn(async move {
+            for number in 0..UPDATES {
+                let add = |read: &_| {
+                    let mut lines = lines(read);
+                    lines.insert(format!("{writer}.{number}"));
+                    Ok(Update::put(Vec::from_iter(lines).join("\n")))
+                };
+                client.update(&key("list"), add).retry_for(TIMEOUT).await.unwrap().unwrap();
+                if number == UPDATES / 3 {
+                    halfway.send(()).unwrap();
+                }
+            }
+        })
+    });
+    let writers = Vec::from_iter(writers);
+    is_halfway.recv_timeout(TIMEOUT).unwrap();
+    cluster.nodes[0].take().unwrap().kill();
+    writers.into_iter().for_each(block_on);
+
+    let client = cluster.client(1);
+    let list = key("list");
+    assert_eq!(lines(&get(&client, "list", Level::Quorum).unwrap()).len(), WRITERS * UPDATES);
+    assert_eq!(block_on(client.update(&list, |_| Ok(Update::Keep)).send()).unwrap(), None);
+    let delete = client.update(&list, |_| Ok(Update::Delete)).ttl(TIMEOUT);
+    assert_eq!(block_on(delete.send()).unwrap().unwrap().siblings, 0);
+    block_on(client.counter(&key("visits")).add(1).send()).unwrap();
+    let typed = client.with_error_type::<RequestError>();
+    let error = block_on(typed.update(&key("visits"), |_| unreachable!()).send()).unwrap_err();
+    assert!(error.to_string().contains("is a counter"), "{error}");
 }

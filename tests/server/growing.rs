@@ -76,7 +76,7 @@ impl Worker {
             let endpoints = [endpoint.to_string()];
             let options = client_options();
             match rt::block_on(Client::connect(&endpoints, options)) {
-                Ok(client) => self.use_for_a_while(&client, endpoint),
+                Ok(client) => self.use_for_a_while(&client.endpoints_only(), endpoint),
                 Err(error) => self.not_done(endpoint, "a connection", &error),
             }
         }

@@ -185,7 +185,13 @@ impl Cluster {
         self.start_node(self.nodes.len() - 1);
     }
 
+    /// A client that talks to this node alone.
     fn client(&self, node: usize) -> Client {
+        self.usual_client(node).endpoints_only()
+    }
+
+    /// A client that begins at this node, and goes to replicas and fails over as it sees fit.
+    fn usual_client(&self, node: usize) -> Client {
         let (endpoint, options) = ([self.addrs[node].to_string()], client_options());
         let connected = match &self.secrets {
             None => rt::block_on(Client::connect(&endpoint, options)),

@@ -54,6 +54,7 @@ impl Peer {
         let endpoint = [self.addr.to_string()];
         eventually("a node answers", || {
             rt::block_on(Client::connect(&endpoint, client_options()))
+                .map(|client| client.endpoints_only())
                 .map_err(|error| error.to_string())
         })
     }

@@ -45,7 +45,7 @@ fn assert_all_have(client: &Client, value: &str) {
 #[test]
 fn a_busy_client_goes_to_the_replicas_and_follows_the_ring() {
     let mut cluster = Cluster::start(&[1, 1, 2, 1]);
-    let client = cluster.client(0);
+    let client = cluster.usual_client(0);
     assert_eq!(write_all(&cluster, &client, "first")[1..], [0; 3], "a short job");
     until_routed_to(&cluster, &client, &[1, 2, 3]);
     assert!(write_all(&cluster, &client.endpoints_only(), "v")[0] >= KEYS as u64);
@@ -59,7 +59,7 @@ fn a_busy_client_goes_to_the_replicas_and_follows_the_ring() {
 #[test]
 fn a_client_stays_in_the_zone_of_its_endpoint() {
     let cluster = Cluster::start(&[1; 6]);
-    let client = cluster.client(0);
+    let client = cluster.usual_client(0);
     until_routed_to(&cluster, &client, &[1, 2, 3, 4, 5]);
     let west = |member: &str| ProposedChange::Zone { member: member.into(), zone: "west".into() };
     let changes = vec![west("n0"), west("n1")];
@@ -74,7 +74,7 @@ fn a_client_stays_in_the_zone_of_its_endpoint() {
 #[test]
 fn pipelined_writes_to_a_key_keep_their_order_while_routing_begins() {
     let cluster = Cluster::start(&[1; 5]);
-    let client = cluster.client(0);
+    let client = cluster.usual_client(0);
     let mut round = 0;
     eventually("requests go to the replicas", || {
         round += 1;
@@ -95,7 +95,7 @@ fn pipelined_writes_to_a_key_keep_their_order_while_routing_begins() {
 #[test]
 fn the_endpoint_takes_over_from_a_replica_that_is_cut_off_or_gone() {
     let mut cluster = Cluster::start(&[1; 5]);
-    let client = cluster.client(0);
+    let client = cluster.usual_client(0);
     until_routed_to(&cluster, &client, &[1, 2, 3, 4]);
 
     // The client still reaches n4, and learns only later that it is down for the others.

@@ -11,6 +11,7 @@ const EXAMPLES: &str = "\
 Examples:
   ringdove bucket set carts --available
   ringdove bucket list
+  ringdove bucket used
   ringdove bucket unset carts
   ringdove bucket map 0 serial:apps
 
@@ -33,6 +34,9 @@ pub(crate) enum BucketCommand {
     /// List the policies, and the Redis databases that are mapped
     #[command(after_help = "Examples:\n  ringdove bucket list\n  ringdove bucket list -o json")]
     List,
+    /// List the buckets that have keys
+    #[command(after_help = "Examples:\n  ringdove bucket used\n  ringdove bucket used -o json")]
+    Used,
     /// Remove a policy; the keys of its buckets stay
     #[command(
         after_help = "Examples:\n  ringdove bucket unset carts\n  ringdove bucket unset 'cache-*'"

@@ -202,6 +202,10 @@ pub(crate) struct GetArgs {
     /// Print the key's version, which --if-version takes, on a line before the value
     #[arg(long)]
     pub with_version: bool,
+    /// Print only the context, which `put --context` takes. It covers the values that the key has now,
+    /// so to change a value that you have read, take both from one `get -o json`
+    #[arg(long, conflicts_with_all = ["lines", "all", "past", "with_version"])]
+    pub only_context: bool,
     /// Read many keys, one a line, from a file or standard input
     #[arg(long, value_name = "FILE|-", conflicts_with_all = ["all", "with_version"])]
     pub lines: Option<PathBuf>,
@@ -324,6 +328,9 @@ pub(crate) struct PutArgs {
         conflicts_with_all = ["blind", "lines"]
     )]
     pub context: Option<String>,
+    /// Print only the context of this write, which --context and `get --floor` take
+    #[arg(long, conflicts_with_all = ["lines", serial::CONDITION])]
+    pub only_context: bool,
     /// Replace nothing: the value becomes a sibling of the others
     #[arg(long, conflicts_with = serial::CONDITION)]
     pub blind: bool,

@@ -12,6 +12,7 @@ mod bucket;
 mod cluster;
 mod data;
 pub(super) mod expiry;
+mod guesses;
 mod help;
 mod history;
 mod keys;

@@ -3,7 +3,7 @@
 //! - The value of `put` is arbitrary data: it may look like a flag, and no error may show it.
 //! - An environment variable that is set to nothing, as compose files do, counts as unset.
 //! - A flag that would have no effect is an error.
-//! - A risky command is not suggested for a word that only resembles it.
+//! - A guess at a command or a flag leads to the right form (`guesses`).
 //!
 //! Invariant: a command line that clap itself accepts keeps its meaning.
 
@@ -16,47 +16,9 @@ use clap::{Arg, ArgMatches, Command, CommandFactory, Error, FromArgMatches, Valu
 
 use super::serial::ignored_by_serial;
 use super::watch::ignored_by_feed;
-use super::{Cli, Format, help};
+use super::{Cli, Format, guesses, help};
 use crate::cli::process::terminal;
 use crate::wire::Level;
-
-/// Commands that are suggested only for near misses of their names.
-const RISKY_COMMANDS: [&str; 10] = [
-    "bucket",
-    "abort",
-    "apply",
-    "delete",
-    "force-epoch",
-    "leave",
-    "pause",
-    "replace",
-    "resolve",
-    "revert",
-];
-/// The names that other stores use for a command, each with Ringdove's name.
-const SYNONYMS: [(&str, &str); 21] = [
-    ("incr", "counter"),
-    ("hash", "map"),
-    ("hset", "map"),
-    ("zset", "sorted"),
-    ("write", "put"),
-    ("read", "get"),
-    ("rm", "delete"),
-    ("remove", "delete"),
-    ("expireat", "expire"),
-    ("renew", "expire"),
-    ("touch", "expire"),
-    ("info", "status"),
-    ("health", "status"),
-    ("nodes", "members"),
-    ("ls", "keys"),
-    ("list", "keys"),
-    ("scan", "keys"),
-    ("dump", "export"),
-    ("lock", "lease"),
-    ("tail", "watch"),
-    ("changes", "watch"),
-];
 
 /// Flags that have no effect without one of the listed others. A rule applies to commands that have
 /// the first of those others. Clap's own `requires` works neither for flags with an environment
@@ -252,16 +214,13 @@ fn sanitize_error(mut error: Error, table: &mut Command, typed: &[OsString]) -> 
     }
     match error.kind() {
         ErrorKind::InvalidSubcommand => {
-            suggest_command(&mut error);
-            // Other stores write a plain value with `set KEY VALUE`.
-            let is_set = command_at(table, typed).is_some_and(|at| typed[at] == "set");
-            if is_set {
-                let tip = "to write a plain value, use 'put'".into();
-                error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
-            }
+            guesses::suggest_command(&mut error, leaf(table, typed));
             error
         }
         ErrorKind::UnknownArgument => {
+            if guesses::suggest_argument(&mut error, leaf(table, typed)) {
+                return error;
+            }
             let named = |word: &str| typed.iter().any(|typed| typed == OsStr::new(word));
             // The words of the command for `lease run` may be those of any other command.
             if command_at(table, typed).is_some_and(|at| typed[at] == "lease") {
@@ -305,49 +264,6 @@ fn leaf<'a>(table: &'a mut Command, typed: &[OsString]) -> &'a mut Command {
         }
     }
     at
-}
-
-/// Suggests the command that was probably meant, but a risky one only for a near miss.
-fn suggest_command(error: &mut Error) {
-    let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidSubcommand).cloned()
-    else {
-        return;
-    };
-    let mut similar = match error.remove(ContextKind::SuggestedSubcommand) {
-        Some(ContextValue::Strings(names)) => names,
-        Some(ContextValue::String(name)) => vec![name],
-        _ => Vec::new(),
-    };
-    similar.retain(|name| !RISKY_COMMANDS.contains(&name.as_str()) || is_near_miss(&typed, name));
-    if similar.iter().any(|name| is_near_miss(&typed, name)) {
-        similar.retain(|name| is_near_miss(&typed, name));
-    }
-    if let Some((_, name)) = SYNONYMS.iter().find(|(other, _)| *other == typed) {
-        similar = vec![(*name).to_owned()];
-    }
-    if !similar.is_empty() {
-        error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(similar));
-    }
-}
-
-/// Whether a word is a prefix of a name, or the name with one letter too many or too few, or with
-/// letters out of order.
-fn is_near_miss(typed: &str, name: &str) -> bool {
-    let sorted = |word: &str| {
-        let mut letters: Vec<char> = word.chars().collect();
-        letters.sort_unstable();
-        letters
-    };
-    let shorter_by_one = |long: &str, short: &str| {
-        long.char_indices().any(|(at, letter)| {
-            let (front, back) = (&long[..at], &long[at + letter.len_utf8()..]);
-            short.strip_prefix(front).is_some_and(|rest| rest == back)
-        })
-    };
-    (typed.len() >= 3 && name.starts_with(typed))
-        || sorted(typed) == sorted(name)
-        || shorter_by_one(typed, name)
-        || shorter_by_one(name, typed)
 }
 
 #[cfg(test)]
@@ -407,25 +323,6 @@ mod tests {
         }
         let error = parsed(&["put", "k", "v", "--wiat"]).expect_err("no flag").to_string();
         assert!(error.contains("--wait"), "{error}");
-    }
-
-    #[test]
-    fn no_dangerous_command_is_proposed_for_another_word() {
-        let proposed = |word: &str| {
-            let error = parsed(&[word]).expect_err("no command").to_string();
-            let tip = error.lines().find(|line| line.contains("tip:"));
-            tip.and_then(|tip| tip.split('\'').nth(1)).unwrap_or_default().to_owned()
-        };
-        for (typed, name) in [
-            ("about", ""),
-            ("abot", "abort"),
-            ("delte", "delete"),
-            ("del", "delete"),
-            ("write", "put"),
-            ("stauts", "status"),
-        ] {
-            assert_eq!(proposed(typed), name, "{typed}");
-        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `bucket`: sets, lists and removes bucket policies. Not here: mapping Redis databases (`databases`).
 
-use super::databases;
+use super::{databases, keys};
 use crate::cli::args::{BucketCommand, Common, Format, PolicyArgs, SetPolicyArgs};
 use crate::cli::connection::connect;
 use crate::cli::error::CliError;
@@ -30,6 +30,7 @@ pub(crate) async fn bucket(
         }
         BucketCommand::Unmap { database } => databases::map(common, *database, None, output).await,
         BucketCommand::List => list(common, output).await,
+        BucketCommand::Used => keys::buckets(common, output).await,
     }
 }
 

@@ -10,7 +10,9 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::{self, NumberedValues, json_line, key_command};
 use crate::cli::requests::past::{contents, past_error};
-use crate::cli::requests::reads::{not_found, note_omitted, note_short, read_omitted};
+use crate::cli::requests::reads::{
+    is_counter, not_found, note_omitted, note_short, print_context, read_omitted,
+};
 use crate::cli::requests::serial::serial_error;
 use crate::cli::typed::lines::key_lines;
 use crate::cli::typed::print_members;
@@ -45,6 +47,9 @@ pub(crate) async fn get(
         Err(error) => return Err(read_error(&client, &key, chosen, error).await),
     };
     note_short(&got, output);
+    if args.only_context {
+        return only_context(&key, &got, output);
+    }
     if output.format == Format::Json {
         output.print(render::versioned_get_json(&key, &got));
         return Ok(if got.is_missing() { Exit::NotFound } else { Exit::Ok });
@@ -127,6 +132,9 @@ async fn get_serial(
     if let Some(collection) = state.data_type.filter(|it| *it != DataType::String) {
         return Err(serial_error(key, RequestError::Command(CommandError::WrongType(collection))));
     }
+    if args.only_context {
+        return only_context(key, &state.into(), output);
+    }
     if output.format == Format::Json {
         output.print(json_line(&render::with_version(
             render::state_form(key, &state),
@@ -144,6 +152,20 @@ async fn get_serial(
         return Err(failure);
     }
     print_values(client, key, &got, args.all, output).await
+}
+
+/// Prints the context of a read. A key without a value has one too.
+fn only_context(key: &Key, got: &GetResponse, output: &mut Output) -> Result<Exit, CliError> {
+    if is_counter(got) {
+        return Err(CliError::new(
+            Exit::Refused,
+            format!("{key} is a counter, which has no context"),
+            "nothing was changed",
+            "change it with `ringdove counter add`, which needs none",
+        ));
+    }
+    print_context(&got.context, output);
+    Ok(if got.is_missing() { Exit::NotFound } else { Exit::Ok })
 }
 
 fn print_version(key: &Key, version: Option<Version>, output: &mut Output) -> Result<(), CliError> {

@@ -6,8 +6,11 @@ use crate::cli::connection::{connect, context_of, named_key};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
+use crate::cli::requests::reads::print_context;
 use crate::cli::requests::serial::{WriteKind, write_if};
-use crate::cli::requests::writes::{note_conflict, note_lookalike, value_of, write};
+use crate::cli::requests::writes::{
+    note_conflict, note_lookalike, note_short, report, send, value_of,
+};
 
 /// Writes one key, or many with `--lines`.
 pub(crate) async fn put(
@@ -40,7 +43,15 @@ pub(crate) async fn put(
         return write_if(&key, request, condition, WriteKind::Put, output).await;
     }
     let request = request.consistency(args.level.with(args.options));
-    let done = write(&key, request, args.wait.stable(), output, "written").await?;
+    let wait = args.wait.stable();
+    let done = match send(request, wait).await {
+        Ok(done) if args.only_context => {
+            print_context(&done.context, output);
+            note_short(done.is_short() && wait.is_none(), output);
+            done
+        }
+        ended => report(&key, ended, wait, output, "written")?,
+    };
     note_conflict(&key, &done, output);
     note_lookalike(common, &client, &key, output).await;
     Ok(Exit::Ok)

@@ -121,6 +121,13 @@ impl KeyPages {
         self.missing.clear();
     }
 
+    /// Goes on behind a bucket that the list has reached. In token order this does nothing.
+    pub(in crate::cli) fn skip_bucket(&mut self, bucket: &str) {
+        if let Some(next) = self.next.as_mut().filter(|_| self.is_sorted) {
+            *next = KeyBounds::cursor_at(&[bucket.as_bytes(), &[1]].concat());
+        }
+    }
+
     /// Whether the keys come in byte order. That is certain only after the first page.
     pub(in crate::cli) fn is_sorted(&self) -> bool {
         self.is_sorted

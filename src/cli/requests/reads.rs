@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::cli::args::Format;
 use crate::cli::connection::Client;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -94,4 +95,13 @@ pub(crate) fn note_omitted(got: &GetResponse, output: &mut Output) {
         let more = count(got.omitted.into(), "more value does", "more values do");
         output.note(&format!("{more} not fit into the answer; upgrade the node to read all"));
     }
+}
+
+/// Prints a context, in the form that `--context` and `--floor` take.
+pub(crate) fn print_context(context: &[u8], output: &mut Output) {
+    let context = data_encoding::BASE64URL_NOPAD.encode(context);
+    output.print(match output.format {
+        Format::Table => format!("{context}\n"),
+        Format::Json => render::json_line(&serde_json::json!({ "context": context })),
+    });
 }

@@ -27,11 +27,18 @@ pub(crate) async fn write(
     output: &mut Output,
     verb: &str,
 ) -> Result<PutResponse, CliError> {
-    let ended = match wait {
+    report(key, send(request, wait).await, wait, output, verb)
+}
+
+/// The same without the report.
+pub(crate) async fn send(
+    request: PutRequest<'_, RequestError>,
+    wait: Option<Duration>,
+) -> Result<PutResponse, RequestError> {
+    match wait {
         Some(at_most) => request.until_stable(at_most).send().await,
         None => request.send().await,
-    };
-    report(key, ended, wait, output, verb)
+    }
 }
 
 /// Reports the outcome of a write.

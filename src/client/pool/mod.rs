@@ -3,19 +3,22 @@
 //!
 //! Invariant: one endpoint is in use at a time. Requests in flight on an abandoned connection may
 //! still be answered there. Not here: the order in which endpoints are tried (`failover`), which
-//! spare connections are kept (`spares`), and the connections to replicas (`replicas`).
+//! spare connections are kept (`spares`), learning further endpoints (`members`), and the connections
+//! to replicas (`replicas`).
 
+mod members;
 mod replicas;
 mod waits;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
 use super::connection::{Carries, Connection};
 use super::dial::{ClientIdentity, DialedConnection, dial};
+use super::endpoints::{Endpoints, MEMBERS_MAX};
 use super::error::{DialFailure, RequestError};
 use super::failover::{FailoverOrder, PREFERRED_ENDPOINT};
-use super::heartbeat::Heartbeat;
 use super::permits::Permits;
 use super::spares::Spares;
 use super::staggered::Staggered;
@@ -50,7 +53,11 @@ pub(super) struct ConnectTimeouts {
 /// The endpoints, and the connection in use.
 #[derive(Debug)]
 pub(super) struct Pool {
-    endpoints: Vec<String>,
+    /// Shared with the pools for waits.
+    endpoints: Arc<Mutex<Endpoints>>,
+    follows_members: AtomicBool,
+    /// The pool of the clones that keep to the given endpoints, if this one follows the members.
+    restricted: OnceLock<Arc<Pool>>,
     identity: Arc<ClientIdentity>,
     timeouts: ConnectTimeouts,
     current: Mutex<Current>,
@@ -71,6 +78,10 @@ struct Current {
     spares: Spares<Arc<Connection>>,
     /// When [`Pool::move_on`] last began to look for another node.
     moved_on_at: Option<Instant>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no thread panics while holding this lock")
 }
 
 impl Current {
@@ -125,28 +136,49 @@ impl Pool {
         identity: ClientIdentity,
         timeouts: ConnectTimeouts,
     ) -> Self {
+        let endpoints = Arc::new(Mutex::new(Endpoints::new(endpoints)));
         Pool::carrying(Carries::Requests, endpoints, Arc::new(identity), timeouts)
     }
 
     /// A pool for waits, with the endpoints and the identity of this one.
     pub(super) fn for_waits(&self) -> Self {
-        let (endpoints, identity) = (self.endpoints.clone(), Arc::clone(&self.identity));
-        Pool::carrying(Carries::Waits, endpoints, identity, self.timeouts)
+        let endpoints = Arc::clone(&self.endpoints);
+        Pool::carrying(Carries::Waits, endpoints, Arc::clone(&self.identity), self.timeouts)
+    }
+
+    /// A pool that dials only the given endpoints. It takes over the connection in use, if that
+    /// leads to one of them.
+    pub(super) fn restricted(self: &Arc<Self>) -> Arc<Pool> {
+        if !self.follows_members.load(Ordering::Relaxed) {
+            return Arc::clone(self);
+        }
+        Arc::clone(self.restricted.get_or_init(|| {
+            let given = self.endpoints().given().to_vec();
+            let connection = self.usable_connection().filter(|it| it.endpoint < given.len());
+            let endpoints = Arc::new(Mutex::new(Endpoints::new(given)));
+            let identity = Arc::clone(&self.identity);
+            let pool = Pool::carrying(self.carries, endpoints, identity, self.timeouts);
+            connection.inspect(|connection| pool.current().install(connection));
+            Arc::new(pool)
+        }))
     }
 
     fn carrying(
         carries: Carries,
-        endpoints: Vec<String>,
+        endpoints: Arc<Mutex<Endpoints>>,
         identity: Arc<ClientIdentity>,
         timeouts: ConnectTimeouts,
     ) -> Self {
-        let failover = FailoverOrder::new(endpoints.len());
-        let spares = Spares::new(endpoints.len());
+        let given = lock(&endpoints).given().len();
+        let failover = FailoverOrder::new(given);
+        let spares = Spares::new(given + MEMBERS_MAX);
         let current = Mutex::new(Current { connection: None, failover, spares, moved_on_at: None });
         let waits = WaitPools::default();
         let (dialling, dialling_spare) = (Permits::new(1), Permits::new(1));
         Pool {
             endpoints,
+            follows_members: AtomicBool::new(false),
+            restricted: OnceLock::new(),
             identity,
             timeouts,
             current,
@@ -160,19 +192,38 @@ impl Pool {
 
     fn start(&self, at: usize, opened: DialedConnection) -> Arc<Connection> {
         self.identity.adopt_cluster(&opened.welcome);
-        // Heartbeats are of no use without another node to go to.
-        let heartbeat =
-            (self.len() > 1).then(|| Heartbeat::new(self.timeouts.failover, Instant::now()));
-        Arc::new(Connection::start(at, opened, heartbeat, self.carries))
+        let connection = Connection::start(at, opened, self.carries);
+        self.start_heartbeats(&connection);
+        Arc::new(connection)
     }
 
-    /// The number of endpoints.
+    fn start_heartbeats(&self, connection: &Connection) {
+        // They are of no use without another node to go to.
+        if self.len() > 1 {
+            connection.start_heartbeats(self.timeouts.failover);
+        }
+    }
+
+    /// The number of endpoints, including the members that are kept.
     pub(super) fn len(&self) -> usize {
-        self.endpoints.len()
+        self.endpoints().len()
+    }
+
+    fn endpoints(&self) -> MutexGuard<'_, Endpoints> {
+        lock(&self.endpoints)
     }
 
     fn current(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().expect("no thread panics while holding this lock")
+        lock(&self.current)
+    }
+
+    /// The endpoints in the order in which they should be dialled, each with its index.
+    fn dial_order(&self, current: &Current) -> Vec<(usize, String)> {
+        let endpoints = self.endpoints();
+        let order = current
+            .failover
+            .order(rand::random::<u32>() as usize, |at| endpoints.get(at).is_some());
+        order.into_iter().filter_map(|at| Some((at, endpoints.get(at)?.clone()))).collect()
     }
 
     /// The connection in use, if new requests may go through it.
@@ -199,7 +250,7 @@ impl Pool {
         let order = {
             let mut current = self.current();
             current.abandon();
-            current.failover.order(rand::random_range(0..self.len()))
+            self.dial_order(&current)
         };
         let (at, opened) = self.dial_round(order).await?;
         let connection = self.start(at, opened);
@@ -213,7 +264,7 @@ impl Pool {
     /// Dials a node that is in no cluster yet again and again, because only a greeting names the cluster
     /// that it joins. That ends with the connection to it.
     fn learn_cluster(&self, connection: &Arc<Connection>) {
-        let endpoint = self.endpoints[connection.endpoint].clone();
+        let Some(endpoint) = self.endpoints().get(connection.endpoint).cloned() else { return };
         let identity = Arc::clone(&self.identity);
         let limit = self.timeouts.dial;
         let connection = Arc::downgrade(connection);
@@ -246,8 +297,8 @@ impl Pool {
 
     /// Dials the preferred endpoint in the background, and switches to it if its node is serving.
     fn fail_back(self: &Arc<Self>) {
-        let (endpoint, identity) =
-            (self.endpoints[PREFERRED_ENDPOINT].clone(), Arc::clone(&self.identity));
+        let endpoint = self.endpoints().given()[PREFERRED_ENDPOINT].clone();
+        let identity = Arc::clone(&self.identity);
         let (limit, pool) = (self.timeouts.dial, Arc::downgrade(self));
         let returning = async move {
             let Ok(opened) = dial(&endpoint, &identity, limit).await else { return };
@@ -273,30 +324,30 @@ impl Pool {
     /// one that is not serving yet is used, because it can at least say what it is waiting for.
     async fn dial_round(
         &self,
-        order: Vec<usize>,
+        order: Vec<(usize, String)>,
     ) -> Result<(usize, DialedConnection), RequestError> {
-        let attempts = order.into_iter().map(|at| async move {
+        let attempts = order.into_iter().map(|(at, endpoint)| async move {
             self.current().failover.on_dial(at);
-            (at, dial(&self.endpoints[at], &self.identity, self.timeouts.dial).await)
+            let outcome = dial(&endpoint, &self.identity, self.timeouts.dial).await;
+            (at, endpoint, outcome)
         });
         let mut attempts = Staggered::new(attempts, self.timeouts.failover / STAGGER_DIVISOR);
         let mut tried = Vec::new();
         let mut idle = None;
-        while let Some((at, outcome)) = attempts.next().await {
+        while let Some((at, endpoint, outcome)) = attempts.next().await {
             match outcome {
                 Ok(opened) if opened.welcome.serving => return Ok((at, opened)),
                 Ok(opened) => {
                     idle.get_or_insert((at, opened));
                 }
-                Err(why) => tried.push((at, why)),
+                Err(DialError { why, access_denied, .. }) => {
+                    tried.push((at, DialFailure { endpoint, why, access_denied }));
+                }
             }
         }
         idle.ok_or_else(|| {
             tried.sort_unstable_by_key(|(at, _)| *at);
-            let tried = tried.into_iter().map(|(at, DialError { why, access_denied, .. })| {
-                DialFailure { endpoint: self.endpoints[at].clone(), why, access_denied }
-            });
-            RequestError::Unreachable { tried: tried.collect() }
+            RequestError::Unreachable { tried: tried.into_iter().map(|(_, it)| it).collect() }
         })
     }
 }
@@ -321,13 +372,13 @@ impl Pool {
         }
         let order = {
             let (current, now) = (self.current(), Instant::now());
-            let mut order = current.failover.order(rand::random_range(0..self.len()));
-            order.retain(|at| !asked.contains(at) && current.spares.may_dial(*at, now));
+            let mut order = self.dial_order(&current);
+            order.retain(|(at, _)| !asked.contains(at) && current.spares.may_dial(*at, now));
             order
         };
-        let attempts = order.into_iter().map(|at| async move {
+        let attempts = order.into_iter().map(|(at, endpoint)| async move {
             let mut attempt = SpareDial { pool: self, at, began: Some(Instant::now()) };
-            let opened = dial(&self.endpoints[at], &self.identity, self.timeouts.dial).await;
+            let opened = dial(&endpoint, &self.identity, self.timeouts.dial).await;
             let opened = opened.ok().filter(|opened| opened.welcome.serving)?;
             attempt.succeed();
             Some(self.start(at, opened))

@@ -8,17 +8,16 @@
 //! becomes of a request that a replica refuses (`direct`).
 
 use std::collections::hash_map::Entry;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use super::Pool;
-use crate::client::connection::{Carries, Connection, Deadlines};
+use super::{Pool, lock};
+use crate::client::connection::{Carries, Connection};
 use crate::client::dial::dial;
-use crate::client::heartbeat::Heartbeat;
 use crate::client::routes::Routes;
-use crate::ring::{Epoch, Token};
+use crate::ring::Token;
 use crate::rt;
-use crate::wire::{Answer, FailureReason, Frame, Question, Request, Response, RingInfo};
+use crate::wire::{Answer, FailureReason, Question, Response, RingInfo};
 
 /// A client fetches the ring after this many requests, so that a short-lived one never does.
 const REQUESTS_BEFORE_ROUTING: u32 = 100;
@@ -34,6 +33,9 @@ const SILENCE_MAX: Duration = Duration::from_millis(20);
 /// How long a replica is avoided after it has refused a request or a connection. The time doubles
 /// with each further dial that fails.
 const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+
+/// The index that a connection to a replica has in place of an endpoint's.
+const NO_ENDPOINT: usize = usize::MAX;
 
 /// The state of a client's routing.
 #[derive(Debug, Default)]
@@ -67,10 +69,6 @@ impl Link {
     fn usable(&self) -> Option<&Arc<Connection>> {
         self.connection.as_ref().filter(|it| it.is_usable() && !self.is_avoided())
     }
-}
-
-fn lock(replicas: &Mutex<Replicas>) -> MutexGuard<'_, Replicas> {
-    replicas.lock().expect("no thread panics while holding this lock")
 }
 
 /// Where one request goes. It must be kept until the request has ended.
@@ -169,7 +167,6 @@ impl Pool {
     fn dial_replica(self: &Arc<Self>, at: usize, addr: String) {
         let (replicas, identity) = (Arc::downgrade(&self.replicas), Arc::clone(&self.identity));
         let timeouts = self.timeouts;
-        let no_endpoint = self.len();
         let dialling = async move {
             let opened = dial(&addr, &identity, timeouts.dial).await.ok();
             let opened = opened.filter(|it| it.welcome.serving);
@@ -179,9 +176,8 @@ impl Pool {
             let now = Instant::now();
             *link = match opened {
                 Some(opened) => {
-                    let heartbeat = Some(Heartbeat::new(timeouts.failover, now));
-                    let connection =
-                        Connection::start(no_endpoint, opened, heartbeat, Carries::Requests);
+                    let connection = Connection::start(NO_ENDPOINT, opened, Carries::Requests);
+                    connection.start_heartbeats(timeouts.failover);
                     Link { connection: Some(Arc::new(connection)), ..Link::default() }
                 }
                 None => {
@@ -271,13 +267,7 @@ impl Follower {
     }
 
     async fn ask(&mut self, endpoint: &Arc<Connection>, question: Question) -> Option<Answer> {
-        let (token, message) = (Token(0), Request::Question(question));
-        let mut frame = Frame { slot: token.slot(), epoch: Epoch(0), request: 0, token, message };
-        // A timeout would make the client leave its endpoint, which only its own requests should.
-        let reply = Instant::now() + IDLE_TIMEOUT;
-        let deadlines =
-            Deadlines { reply, silence: None, needs_live_node: false, exceeds_limit: false };
-        match endpoint.send(&mut frame, deadlines).await.ok()?.await.ok()? {
+        match endpoint.ask_in_background(question).await? {
             Response::Answer(answer) => Some(answer),
             other => {
                 self.is_forbidden = matches!(other, Response::Failure(FailureReason::Forbidden(_)));

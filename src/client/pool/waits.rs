@@ -6,10 +6,10 @@
 //!
 //! Invariant: a connection has fewer waits than that limit, counting those that were given up.
 
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Instant;
 
-use super::Pool;
+use super::{Pool, lock};
 
 /// The most waits on one connection. It leaves room for heartbeats below the limit on requests in
 /// flight.
@@ -41,10 +41,6 @@ pub(in crate::client) struct Reservation {
     pub(in crate::client) busy_until: Option<Instant>,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no thread panics while holding this lock")
-}
-
 impl Usage {
     fn try_reserve(&mut self, now: Instant) -> bool {
         self.abandoned.retain(|until| *until > now);
@@ -62,10 +58,10 @@ impl Usage {
 impl WaitPools {
     /// Reserves room in a pool with the endpoints and the identity of `client`.
     pub(in crate::client) fn reserve(&self, client: &Pool) -> Reservation {
-        let (mut pools, now) = (locked(&self.0), Instant::now());
+        let (mut pools, now) = (lock(&self.0), Instant::now());
         pools.retain(|pool| pool.strong_count() > 0);
         let mut open = pools.iter().filter_map(Weak::upgrade);
-        let pool = open.find(|pool| locked(&pool.usage).try_reserve(now)).unwrap_or_else(|| {
+        let pool = open.find(|pool| lock(&pool.usage).try_reserve(now)).unwrap_or_else(|| {
             let usage = Mutex::new(Usage { reserved: 1, abandoned: Vec::new() });
             let pool = Arc::new(WaitPool { pool: Arc::new(client.for_waits()), usage });
             pools.push(Arc::downgrade(&pool));
@@ -83,7 +79,7 @@ impl Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        locked(&self.pool.usage).release(self.busy_until);
+        lock(&self.pool.usage).release(self.busy_until);
     }
 }
 

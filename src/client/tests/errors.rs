@@ -5,7 +5,7 @@ use crate::wire::{RequiredRole, Response};
 
 fn open(endpoints: &[&str]) -> Result<Client<RequestError>, RequestError> {
     let options = ClientOptions { connect_timeout: TEST_TIMEOUT, ..ClientOptions::default() };
-    block_on(Client::open(endpoints, options, None))
+    open_as(endpoints, options)
 }
 
 /// Checks that the released type answers every question as the typed error does.

@@ -8,7 +8,7 @@ use crate::wire::HEARTBEAT_ID;
 
 /// A client with the default options, which sends a heartbeat after a second.
 fn watching(endpoints: &[&str]) -> Client {
-    block_on(Client::connect(endpoints, ClientOptions::default())).expect("connected")
+    connect_as(endpoints, ClientOptions::default()).expect("connected")
 }
 
 /// Answers a heartbeat as every release does.
@@ -64,8 +64,7 @@ fn a_write_that_waits_for_a_heartbeat_is_sent_once_that_is_answered() {
     });
     // The heartbeat may take three seconds.
     let options = ClientOptions { connect_timeout: Duration::from_secs(9), ..Default::default() };
-    let client =
-        block_on(Client::connect(&[first, unused_endpoint()], options)).expect("connected");
+    let client = connect_as(&[&first, &unused_endpoint()], options).expect("connected");
     told.recv_timeout(TEST_TIMEOUT).expect("a heartbeat");
     block_on(async {
         let mut sending = pin!(client.start(client.put(&key("ann"), "tea").into_message()));

@@ -91,8 +91,11 @@ impl Driver {
     /// Answers a client's heartbeat. It is not registered as a request, so that the metrics do not
     /// count it as a refused one.
     fn answer_heartbeat(&mut self, at: usize) {
+        // By the epoch, an idle client notices that the members may have changed.
+        let epoch = self.lanes.view().map(|view| view.ring.epoch).unwrap_or_default();
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-        let answer = frame_of(HEARTBEAT_ID, Response::Failure(KeyError::Empty.into()));
+        let answer =
+            Frame { epoch, ..frame_of(HEARTBEAT_ID, Response::Failure(KeyError::Empty.into())) };
         assert!(connection.queue(&answer).is_ok(), "a few words fit into a frame");
         self.answered(at);
     }

@@ -48,8 +48,8 @@ async function write(kind, store, primary) {
 }
 
 async function main() {
-  const sentinel = new Redis({ sentinels: nodes, name: "ringdove", socketTimeout: 1000, sentinelCommandTimeout: 1000 });
-  const cluster = new Redis.Cluster(nodes, { redisOptions: { socketTimeout: 1000 } });
+  const sentinel = new Redis({ sentinels: nodes, name: "ringdove", connectTimeout: 1000, socketTimeout: 1000, sentinelCommandTimeout: 1000 });
+  const cluster = new Redis.Cluster(nodes, { redisOptions: { connectTimeout: 1000, socketTimeout: 1000 } });
   const onlyPrimary = () => {
     assert.equal(cluster.nodes("master").length, 1);
     return cluster.nodes("master")[0];

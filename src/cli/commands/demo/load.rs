@@ -41,7 +41,9 @@ impl Load {
 async fn run(name: String, addr: SocketAddr) {
     let options = ClientOptions { name: format!("sensor-{name}"), ..ClientOptions::default() };
     let client = loop {
-        match Client::connect(&[addr.to_string()], options.clone()).await {
+        // The sensor belongs to this node, also while that is cut off.
+        let endpoint = [addr.to_string()];
+        match Client::open_within(options.connect_timeout, &endpoint, options.clone(), None).await {
             Ok(client) => break client,
             Err(_) => rt::sleep(RECONNECT_PAUSE).await,
         }

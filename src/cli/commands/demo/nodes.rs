@@ -312,7 +312,8 @@ impl Nodes {
         let options = ClientOptions { timeout, ..default_options(self.timeout_factor) };
         let addr = self.addr(at).to_string();
         rt::block_on(async {
-            let client = Client::connect(&[addr], options).await.ok()?;
+            let limit = options.connect_timeout;
+            let client = Client::open_within(limit, &[addr], options, None).await.ok()?;
             client.ask(question).await.ok()
         })
     }

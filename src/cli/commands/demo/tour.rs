@@ -140,8 +140,8 @@ fn steps(key: &str, near: &str, left: &[String], right: &[String]) -> Vec<Step> 
 fn straddling_key(session: &Session, left: &[String]) -> Result<(String, String), CliError> {
     let addr = session.nodes.addr(0).to_string();
     rt::block_on(async {
-        let client =
-            Client::open(&[addr], default_options(session.nodes.timeout_factor), None).await?;
+        let options = default_options(session.nodes.timeout_factor);
+        let client = Client::open_within(options.connect_timeout, &[addr], options, None).await?;
         for nth in 1..=KEYS {
             let key = format!("cart/{nth}");
             let question =

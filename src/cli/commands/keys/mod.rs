@@ -1,4 +1,4 @@
-//! `keys`: lists the keys of a bucket, or of all buckets.
+//! `keys`: lists the keys of a bucket, or of all buckets. `bucket used` lists the buckets in the same way.
 //!
 //! Nodes list keys in byte order, a page at a time. Until a cluster has completed its upgrade they
 //! list in token order, and this command sorts them.
@@ -7,6 +7,8 @@
 //! says so and ends with a distinct exit code.
 
 mod sorter;
+
+use std::collections::BTreeSet;
 
 use indicatif::ProgressBar;
 
@@ -69,6 +71,29 @@ pub(crate) async fn keys(
     }
     pages.check("the keys of all other members are listed")?;
     printer.check()?;
+    Ok(Exit::Ok)
+}
+
+/// Prints the names of the buckets that have keys. It reads only the first keys of each.
+pub(crate) async fn buckets(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
+    const FIRST_KEYS: u32 = 64;
+    let client = connect(common).await?;
+    let range = KeyRange { bucket: None, prefix: Vec::new(), bounds: KeyBounds::default() };
+    let mut pages = KeyPages::new(&client, range, String::new())?;
+    let mut names = BTreeSet::new();
+    while let Some(keys) =
+        pages.next(if pages.is_sorted() { FIRST_KEYS } else { PAGE_KEYS }).await?
+    {
+        if let Some(last) = keys.last() {
+            pages.skip_bucket(&last.info.bucket);
+        }
+        names.extend(keys.into_iter().map(|key| key.info.bucket));
+    }
+    match output.format {
+        Format::Json => output.print(render::json_line(&serde_json::json!({ "buckets": names }))),
+        Format::Table => names.iter().for_each(|name| output.print(format!("{name}\n"))),
+    }
+    pages.check("the buckets of all other keys are listed")?;
     Ok(Exit::Ok)
 }
 

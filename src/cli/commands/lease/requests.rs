@@ -29,6 +29,7 @@ pub(super) async fn acquisition(
     let began = Instant::now();
     let wait = args.wait.unwrap_or_default();
     let client = connect_within(common, wait, output).await?;
+    client.follow_members().await;
     let holder = args.holder.clone().unwrap_or_else(|| default_holder(common));
     let request = client.lease(key).acquire(args.ttl.ttl).holder(holder);
     Ok(request.wait(wait.saturating_sub(began.elapsed())))

@@ -49,7 +49,10 @@ impl Progress {
         common: &Common,
         output: &mut Output,
     ) -> Result<Client, CliError> {
-        connect_within(common, self.time_left().unwrap_or(Duration::MAX), output).await
+        let limit = self.time_left().unwrap_or(Duration::MAX);
+        let client = connect_within(common, limit, output).await?;
+        client.follow_members().await;
+        Ok(client)
     }
 
     /// Counts events that were printed.
