@@ -60,6 +60,16 @@ fn openapi_allows_exactly_the_lines_that_a_batch_accepts() {
 }
 
 #[test]
+#[ignore = "needs openapi-python-client"]
+fn a_generated_client_reads_and_resolves_siblings() {
+    let cluster = Cluster::start(&[1]);
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/openapi/generated.py");
+    let mut python = Command::new(installed("python/bin/python3"));
+    python.arg(script).arg(cluster.addrs[0].to_string()).arg(cluster.directory.path());
+    assert_eq!(output_of(&mut python).lines().last(), Some("['milk, tea']"));
+}
+
+#[test]
 #[ignore = "needs schemathesis"]
 fn openapi_describes_what_a_node_does() {
     let directory = tempfile::tempdir().unwrap();
