@@ -1,39 +1,137 @@
-//! A shopping cart that two tills change at once, on two sides of a broken network.
+//! A shopping cart that loses neither an addition nor a removal, through a split and a dead node.
 //!
-//! Three nodes in one process, with real sockets and disks. The link between them is cut, both
-//! sides go on selling at level `one`, the link is repaired, and the cart shows both changes
-//! instead of losing one. The program merges them as a cart should be merged, and tells the store
-//! which changes the merge had seen.
-//!
-//! The nodes need a moment to reconnect after the repair, and until then a request at level `all`
-//! is refused. So the tills do what any client should: they retry as long as the error says that
-//! this does no harm, and a write keeps the operation ID of its first attempt.
+//! [`Cart`] is the part to copy, and `src/docs/cart.md` explains it. The rest starts three nodes in this
+//! process, with real sockets and disks, and breaks them.
 //!
 //! `cargo run --example cart`
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use ringdove::client::{
-    Client, ClientOptions, GetRequest, GetResponse, Level, PutRequest, PutResponse, RequestError,
-};
+use ringdove::client::{Client, ClientOptions, GetResponse, Level, RequestError, Update};
 use ringdove::key::Key;
 use ringdove::rt;
 use ringdove::server::{Links, Node, NodeConfig};
 
-type Result<T> = std::result::Result<T, Box<dyn Error>>;
+type AnyError = Box<dyn Error + Send + Sync>;
+type Result<T> = std::result::Result<T, AnyError>;
+
+/// For how long a request is retried.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Each addition by its random ID: its article, or `None` once it has been removed.
+type Lines = BTreeMap<String, Option<String>>;
+
+/// The cart of one customer.
+struct Cart {
+    client: Client<AnyError>,
+    key: Key,
+}
+
+impl Cart {
+    async fn articles(&self) -> Result<BTreeSet<String>> {
+        let read = self.client.get(&self.key).available().retry_for(PATIENCE).await?;
+        Ok(merged(&read)?.into_values().flatten().collect())
+    }
+
+    async fn add(&self, article: &str) -> Result<()> {
+        let line = (format!("{:016x}", rand::random::<u64>()), Some(article.to_owned()));
+        let added = self.change(|lines| lines.extend([line.clone()])).await;
+        if !added.as_ref().is_err_and(|error| error.is::<RequestError>()) {
+            return added;
+        }
+        // Perhaps no replica of this key can be reached. An addition needs no read, and a blind write
+        // becomes a sibling. The ID is the same, so it does no harm if the first write arrives too.
+        let value = serde_json::to_vec(&Lines::from([line]))?;
+        self.client.put(&self.key, value).blind().available().retry_for(PATIENCE).await?;
+        Ok(())
+    }
+
+    /// Removes the additions that this client can see. A concurrent one stays.
+    async fn remove(&self, article: &str) -> Result<()> {
+        self.change(|lines| {
+            let lines = lines.values_mut().filter(|it| it.as_deref() == Some(article));
+            lines.for_each(|line| *line = None);
+        })
+        .await
+    }
+
+    async fn change(&self, edit: impl FnOnce(&mut Lines)) -> Result<()> {
+        let update = self.client.update(&self.key, |read| {
+            let mut lines = merged(read)?;
+            edit(&mut lines);
+            Ok(Update::put(serde_json::to_vec(&lines)?))
+        });
+        update.available().retry_for(PATIENCE).send().await?;
+        Ok(())
+    }
+}
+
+/// Merges the siblings of a cart. A line is removed if any of them says so.
+fn merged(read: &GetResponse) -> Result<Lines> {
+    let mut lines = Lines::new();
+    for (_, value) in &read.values {
+        for (id, article) in serde_json::from_slice::<Lines>(&value.bytes)? {
+            if article.is_none() || !lines.contains_key(&id) {
+                lines.insert(id, article);
+            }
+        }
+    }
+    Ok(lines)
+}
 
 fn main() -> Result<()> {
     let data = tempfile::tempdir()?;
     let links = Links::new();
-    let nodes = start_three(data.path(), &links)?;
+    let mut nodes = start_three(data.path(), &links)?;
     let addrs: Vec<SocketAddr> = nodes.iter().map(Node::addr).collect();
-    rt::block_on(sell(&addrs, &links))?;
+    let till = rt::block_on(sell_in_a_split(&addrs, &links))?;
+
+    nodes.remove(0).kill();
+    println!("the node of the till dies, and the till removes the tea");
+    rt::block_on(till.remove("tea"))?;
+    rt::block_on(show(&till))?;
     nodes.into_iter().for_each(Node::stop);
     Ok(())
+}
+
+/// Changes a cart on both sides of a split. Returns it as the client of the first node sees it.
+async fn sell_in_a_split(addrs: &[SocketAddr], links: &Links) -> Result<Cart> {
+    let key = Key::new("carts", b"ann")?;
+    let startup = Duration::from_secs(60);
+    // A client learns the other members from its node, so the cluster must have formed first.
+    let first = open("setup", addrs[0]).await?;
+    first.get(&key).level(Level::All).retry_for(startup).await?;
+    let till = Cart { client: open("till", addrs[0]).await?, key: key.clone() };
+    // The split is simulated between the nodes only, so the phone must keep to its side by itself.
+    let phone = Cart { client: open("phone", addrs[2]).await?.endpoints_only(), key: key.clone() };
+    till.add("book").await?;
+    till.add("tea").await?;
+    show(&phone).await?;
+
+    links.split(&[&addrs[..2], &addrs[2..]]);
+    println!("the network splits: the till removes the book, and the phone adds a lamp");
+    till.remove("book").await?;
+    phone.add("lamp").await?;
+
+    links.heal();
+    let read = till.client.get(&key).level(Level::All).retry_for(startup).await?;
+    println!("the network heals, and the cart has {} siblings", read.values.len());
+    show(&till).await?;
+    Ok(till)
+}
+
+async fn show(cart: &Cart) -> Result<()> {
+    println!("in the cart: {}", Vec::from_iter(cart.articles().await?).join(", "));
+    Ok(())
+}
+
+async fn open(name: &str, addr: SocketAddr) -> Result<Client<AnyError>> {
+    let options = ClientOptions { name: name.to_owned(), ..ClientOptions::default() };
+    Ok(Client::open(&[addr.to_string()], options, None).await?.with_error_type())
 }
 
 /// Starts three nodes with the same seed list, so that they form a cluster together.
@@ -52,89 +150,6 @@ fn start_three(data: &Path, links: &Links) -> Result<Vec<Node>> {
         })?);
     }
     Ok(nodes)
-}
-
-async fn sell(addrs: &[SocketAddr], links: &Links) -> Result<()> {
-    let cart = Key::new("carts", b"ann")?;
-    let till_1 = till("till 1", addrs[0]).await?;
-    let till_2 = till("till 2", addrs[2]).await?;
-
-    // All replicas have the cart before the network breaks.
-    written(till_1.put(&cart, "book").blind().level(Level::All)).await?;
-    let before_1 = read(till_1.get(&cart)).await?;
-    let before_2 = read(till_2.get(&cart)).await?;
-    println!("both tills see: {}", contents(&before_1));
-
-    // The third node is alone now. Level `one` can be met on either side.
-    links.split(&[&addrs[..2], &addrs[2..]]);
-    println!("the network breaks");
-    written(till_1.put(&cart, "book, pen").context(before_1.context).level(Level::One)).await?;
-    written(till_2.put(&cart, "book, lamp").context(before_2.context).level(Level::One)).await?;
-    println!("till 1 adds a pen, till 2 adds a lamp");
-
-    links.heal();
-    println!("the network heals");
-    let conflict = read(till_1.get(&cart).level(Level::All)).await?;
-    for (dot, value) in &conflict.values {
-        let (text, writer) = (String::from_utf8_lossy(&value.bytes), &value.meta.writer);
-        println!("  {dot}  {text:12}  written by {writer}");
-    }
-
-    // A cart is a set: the merge has every item of both sides. The context says that it saw both
-    // values.
-    let merged = union(&conflict);
-    written(till_1.put(&cart, merged).context(conflict.context).level(Level::All)).await?;
-    println!("resolved: {}", contents(&read(till_2.get(&cart).level(Level::All)).await?));
-    Ok(())
-}
-
-/// Reads, and retries while the level cannot be met yet.
-async fn read(request: GetRequest<'_, RequestError>) -> Result<GetResponse> {
-    patiently(async |_| request.clone().await).await
-}
-
-/// Writes, with retries. Every attempt has the operation ID of the first, so that the write never
-/// appears twice. Later attempts are marked as retries, so that the node first looks for the result
-/// of an earlier one.
-async fn written(request: PutRequest<'_, RequestError>) -> Result<PutResponse> {
-    patiently(async |first| match first {
-        true => request.clone().await,
-        false => request.clone().again().await,
-    })
-    .await
-}
-
-/// Retries after errors that the client reports as safe to retry, for at most half a minute.
-async fn patiently<T>(
-    mut ask: impl AsyncFnMut(bool) -> std::result::Result<T, RequestError>,
-) -> Result<T> {
-    let end = Instant::now() + Duration::from_secs(30);
-    let mut first = true;
-    loop {
-        let asked = ask(std::mem::take(&mut first)).await;
-        match asked {
-            Err(error) if error.retryable() && Instant::now() < end => {
-                rt::sleep(Duration::from_millis(100)).await;
-            }
-            ended => return Ok(ended?),
-        }
-    }
-}
-
-async fn till(name: &str, addr: SocketAddr) -> Result<Client<RequestError>> {
-    let options = ClientOptions { name: name.to_owned(), ..ClientOptions::default() };
-    Ok(Client::open(&[addr.to_string()], options, None).await?)
-}
-
-fn union(conflict: &GetResponse) -> String {
-    let texts: Vec<_> =
-        conflict.values.iter().map(|(_, value)| String::from_utf8_lossy(&value.bytes)).collect();
-    let items: BTreeSet<&str> = texts.iter().flat_map(|text| text.split(", ")).collect();
-    items.into_iter().collect::<Vec<_>>().join(", ")
-}
-
-fn contents(got: &GetResponse) -> String {
-    got.bytes().map_or("nothing, or several values".into(), |b| String::from_utf8_lossy(b).into())
 }
 
 fn free_addresses() -> Result<Vec<SocketAddr>> {

@@ -16,6 +16,7 @@
 //! - [Guarantees](crate::docs::guarantees)
 //! - [Consistency levels](crate::docs::consistency)
 //! - [Conflicts](crate::docs::conflicts)
+//! - [A shopping cart](crate::docs::cart)
 //! - [History](crate::docs::history)
 //! - [Data types](crate::docs::data_types)
 //! - [Values that expire](crate::docs::expiry)
@@ -82,6 +83,7 @@ pages! {
     guarantees: "guarantees.md",
     consistency: "consistency.md",
     conflicts: "conflicts.md",
+    cart: "cart.md",
     history: "history.md",
     data_types: "data-types.md",
     expiry: "expiry.md",

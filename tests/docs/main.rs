@@ -90,6 +90,7 @@ pages! {
     guarantees_run: "src/docs/guarantees.md",
     consistency_runs: "src/docs/consistency.md",
     conflicts_runs: "src/docs/conflicts.md",
+    cart_runs: "src/docs/cart.md",
     console_runs: "src/docs/console.md",
     #[ignore = "needs redis-cli"]
     conditions_run: "src/docs/conditions.md",

@@ -4,8 +4,11 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::Cluster;
-use super::tools::{installed, output_of};
+use ringdove::client::{Answer, Explanation, Key, Level, Question};
+use ringdove::rt::block_on;
+
+use super::tools::{TIMEOUT, installed, output_of};
+use super::{Cluster, eventually};
 
 fn python() -> Command {
     Command::new(installed("python/bin/python3"))
@@ -92,11 +95,65 @@ fn the_tools_of_redis_work_as_they_come() {
 
 #[test]
 #[ignore = "needs Python with redis-py"]
-fn the_examples_in_python_do_what_they_say() {
+fn the_sessions_in_python_end_when_they_should() {
     let cluster = Cluster::start(&[1, 1, 1]);
     let addr = cluster.addrs[0];
     let run =
         |name: &str, url: String| output_of(python().arg(example(name)).arg(url)).trim().to_owned();
-    assert_eq!(run("cart.py", format!("http://{addr}")), "in the cart: honey, milk, tea");
     assert_eq!(run("sessions.py", format!("redis://{addr}")), "logged in: ann\nlogged out: None");
+}
+
+/// Runs the cart in Python with some nodes, and returns what it prints.
+fn cart(cluster: &Cluster, nodes: &[usize], arguments: &str) -> String {
+    let nodes = Vec::from_iter(nodes.iter().map(|node| cluster.addrs[*node].to_string()));
+    let mut python = python();
+    python.arg(example("cart.py")).arg(nodes.join(",")).args(arguments.split(' '));
+    output_of(&mut python).trim().to_owned()
+}
+
+#[test]
+#[ignore = "needs Python"]
+fn the_cart_in_python_keeps_additions_and_removals_through_a_split_and_a_dead_node() {
+    let mut cluster = Cluster::start(&[1, 1, 1]);
+    let has_siblings = |cluster: &Cluster, count: usize| {
+        let key = Key::new("carts", b"ann").unwrap();
+        let client = cluster.client(1);
+        let read = client.get(&key).level(Level::All);
+        let read = read.retry_for(TIMEOUT).into_future();
+        assert_eq!(block_on(read).unwrap().values.len(), count);
+    };
+    assert_eq!(cart(&cluster, &[0], "ann +book +tea"), "in the cart: book, tea");
+    cluster.cut_off_first();
+    assert_eq!(cart(&cluster, &[0], "ann -book"), "in the cart: tea");
+    assert_eq!(cart(&cluster, &[1], "ann +lamp"), "in the cart: book, lamp, tea");
+    cluster.links.heal();
+    has_siblings(&cluster, 2);
+    assert_eq!(cart(&cluster, &[1], "ann +pen"), "in the cart: lamp, pen, tea");
+    cluster.nodes[0].take().unwrap().kill();
+    assert_eq!(cart(&cluster, &[0, 2], "ann -tea +book"), "in the cart: book, lamp, pen");
+}
+
+#[test]
+#[ignore = "needs Python"]
+fn the_cart_in_python_takes_an_addition_without_any_replica() {
+    let cluster = Cluster::start(&[1; 4]);
+    let explain = Question::Explain { bucket: "carts".to_owned(), key: b"ann".to_vec() };
+    let answer = block_on(cluster.client(0).ask(explain));
+    let Ok(Answer::Explain(Explanation { owners, names, .. })) = answer else {
+        panic!("{answer:?}")
+    };
+    let is_replica = |node: &usize| {
+        names.iter().any(|(number, name)| *name == format!("n{node}") && owners.contains(number))
+    };
+    let alone = (0..4).find(|node| !is_replica(node)).unwrap();
+    assert_eq!(cart(&cluster, &[alone], "ann +tea"), "in the cart: tea");
+    let others = Vec::from_iter((0..4).filter(is_replica).map(|node| cluster.addrs[node]));
+    cluster.links.split(&[&[cluster.addrs[alone]], &others]);
+    cluster.wait_for_up(alone, 1);
+    cart(&cluster, &[alone], "ann +lamp");
+    cluster.links.heal();
+    eventually("the hint has arrived", || {
+        let shown = cart(&cluster, &[(alone + 1) % 4], "ann");
+        if shown == "in the cart: lamp, tea" { Ok(()) } else { Err(shown) }
+    });
 }
