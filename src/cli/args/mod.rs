@@ -417,6 +417,7 @@ mod tests {
         "verify",
         "wait",
         "with_version",
+        "only_context",
         "yes",
     ];
 
