@@ -161,7 +161,7 @@ fn only_context(key: &Key, got: &GetResponse, output: &mut Output) -> Result<Exi
             Exit::Refused,
             format!("{key} is a counter, which has no context"),
             "nothing was changed",
-            "change it with `ringdove counter add`, which needs none",
+            "`ringdove counter add KEY 1` needs none",
         ));
     }
     print_context(&got.context, output);

@@ -46,7 +46,7 @@ async fn acquire(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let key = lease_key(&args.lease)?;
-    let request = acquisition(&key, common, args, output).await?;
+    let (_, request) = acquisition(&key, common, args, output).await?;
     match request.await.map_err(|error| acquisition_error(&key, error))? {
         Acquisition::Acquired(grant) => {
             print_grant(grant, &format!("{}\n", grant.fence), output);

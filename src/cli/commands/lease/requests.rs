@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use crate::cli::args::{AcquireArgs, Common, LeaseName};
-use crate::cli::connection::{connect_within, named_key};
+use crate::cli::connection::{Client, connect_within, named_key};
 use crate::cli::error::{CliError, explained};
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -18,21 +18,20 @@ pub(super) fn lease_key(name: &LeaseName) -> Result<Key, CliError> {
     named_key(&name.bucket, name.encoding, name.name.as_encoded_bytes())
 }
 
-/// Connects, and returns the request that acquires a lease as the command line says. `--wait`
-/// covers both.
+/// Connects, and returns the client and the request that acquires a lease as the command line says.
+/// `--wait` covers both.
 pub(super) async fn acquisition(
     key: &Key,
     common: &Common,
     args: &AcquireArgs,
     output: &mut Output,
-) -> Result<AcquireRequest<RequestError>, CliError> {
+) -> Result<(Client, AcquireRequest<RequestError>), CliError> {
     let began = Instant::now();
     let wait = args.wait.unwrap_or_default();
     let client = connect_within(common, wait, output).await?;
-    client.follow_members().await;
     let holder = args.holder.clone().unwrap_or_else(|| default_holder(common));
     let request = client.lease(key).acquire(args.ttl.ttl).holder(holder);
-    Ok(request.wait(wait.saturating_sub(began.elapsed())))
+    Ok((client, request.wait(wait.saturating_sub(began.elapsed()))))
 }
 
 /// `HOST:PID`. On a system without `/proc`, the client's name stands for the host.

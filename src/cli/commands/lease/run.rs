@@ -51,7 +51,10 @@ pub(super) async fn run(
             "use a shorter --grace, or a longer --ttl",
         ));
     }
-    let request = acquisition(&key, common, &args.acquire, output).await.map_err(not_run)?;
+    let (client, request) =
+        acquisition(&key, common, &args.acquire, output).await.map_err(not_run)?;
+    // The command may run for longer than its endpoints are members.
+    client.follow_members().await;
     let deadlines = Deadlines::new(ttl, Moment::now());
     let guard = match request.hold().await {
         Ok(Acquisition::Acquired(guard)) => guard,
