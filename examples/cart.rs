@@ -22,6 +22,9 @@ type Result<T> = std::result::Result<T, AnyError>;
 /// For how long a request is retried.
 const PATIENCE: Duration = Duration::from_secs(10);
 
+/// For how long the story waits until all nodes reach each other.
+const SETTLING: Duration = Duration::from_secs(120);
+
 /// Each addition by its random ID: its article, or `None` once it has been removed.
 type Lines = BTreeMap<String, Option<String>>;
 
@@ -101,15 +104,15 @@ fn main() -> Result<()> {
 /// Changes a cart on both sides of a split. Returns it as the client of the first node sees it.
 async fn sell_in_a_split(addrs: &[SocketAddr], links: &Links) -> Result<Cart> {
     let key = Key::new("carts", b"ann")?;
-    let startup = Duration::from_secs(60);
     // A client learns the other members from its node, so the cluster must have formed first.
     let first = open("setup", addrs[0]).await?;
-    first.get(&key).level(Level::All).retry_for(startup).await?;
+    first.get(&key).level(Level::All).retry_for(SETTLING).await?;
     let till = Cart { client: open("till", addrs[0]).await?, key: key.clone() };
     // The split is simulated between the nodes only, so the phone must keep to its side by itself.
     let phone = Cart { client: open("phone", addrs[2]).await?.endpoints_only(), key: key.clone() };
     till.add("book").await?;
     till.add("tea").await?;
+    spread(&till).await?;
     show(&phone).await?;
 
     links.split(&[&addrs[..2], &addrs[2..]]);
@@ -118,10 +121,17 @@ async fn sell_in_a_split(addrs: &[SocketAddr], links: &Links) -> Result<Cart> {
     phone.add("lamp").await?;
 
     links.heal();
-    let read = till.client.get(&key).level(Level::All).retry_for(startup).await?;
-    println!("the network heals, and the cart has {} siblings", read.values.len());
+    println!("the network heals");
+    spread(&till).await?;
     show(&till).await?;
     Ok(till)
+}
+
+/// Merges the cart on all replicas. That happens by itself in time, but the story does not wait for it.
+async fn spread(cart: &Cart) -> Result<()> {
+    let merge = |read: &GetResponse| Ok(Update::put(serde_json::to_vec(&merged(read)?)?));
+    cart.client.update(&cart.key, merge).level(Level::All).retry_for(SETTLING).await?;
+    Ok(())
 }
 
 async fn show(cart: &Cart) -> Result<()> {

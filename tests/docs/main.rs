@@ -208,9 +208,8 @@ fn example(name: &str) -> String {
     output_of(&mut Command::new(binary))
 }
 
-/// Checks that the two tills had a conflict, and sold a pen and a lamp.
+/// Checks that the cart kept the changes of both sides of the split, and the one after the crash.
 fn sold(told: &str) {
-    for part in ["  book, pen ", "  book, lamp ", "resolved: book, lamp, pen\n"] {
-        assert!(told.contains(part), "{part:?} is not in\n{told}");
-    }
+    let carts = Vec::from_iter(told.lines().filter_map(|line| line.strip_prefix("in the cart: ")));
+    assert_eq!(carts, ["book, tea", "lamp, tea", "lamp"], "{told}");
 }
