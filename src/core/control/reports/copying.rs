@@ -14,9 +14,6 @@ use crate::ring::MemberNumber;
 use crate::units::size;
 use crate::wire::{CopyLimit, CopyProgress, StuckCause, StuckCopy};
 
-/// About the time that the steps of the ring take after the last byte.
-const LAST_STEPS: Duration = Duration::from_secs(1);
-
 fn copies(core: &Core) -> impl Iterator<Item = (MemberNumber, &CopyProgress)> {
     core.recovering.iter().map(|(member, it)| (*member, &it.copy))
 }
@@ -77,19 +74,15 @@ pub(super) fn outlook(core: &Core, members: &Membership) -> Option<String> {
         return Some(format!("stuck at {bytes}; `ringdove doctor` says why"));
     }
     let Some(pace) = pace(core, members) else { return Some(format!("{bytes}, no estimate yet")) };
-    // A member that has not begun yet will probably be as fast as the others.
-    let usual = copies(core).map(|(_, it)| it.rate).max().unwrap_or(1);
-    let seconds =
-        copies(core).map(|(_, it)| it.left() / if it.rate > 0 { it.rate } else { usual }).max();
-    Some(format!(
-        "{bytes} {pace}, about {} left",
-        roughly(Duration::from_secs(seconds.unwrap_or(0)) + LAST_STEPS)
-    ))
+    Some(match CopyProgress::time_left(core.recovering.values().map(|it| &it.copy)) {
+        Some(time) => format!("{bytes} {pace}, about {} left", roughly(time)),
+        None => format!("{bytes} {pace}, no estimate yet"),
+    })
 }
 
 /// A sentence about the members that copy writes which they have missed.
 pub(super) fn catching_up(core: &Core, members: &Membership) -> Option<String> {
-    let behind = core.recovering.values().filter(|it| it.slots > 0 || it.behind > 0);
+    let behind = core.recovering.values().filter(|it| it.is_catching_up());
     let copied = behind.map(|it| it.copy.copied).reduce(u64::saturating_add)?;
     Some(format!("Catching up: {} copied {}.", size(copied), pace(core, members)?))
 }

@@ -1,4 +1,4 @@
-//! Fetches the large frames that peers have offered, piece by piece and one after the other.
+//! Fetches the large frames that peers have offered, piece by piece and one of each peer at a time.
 //!
 //! Invariant: a frame is handled only when it is whole, and then like any other. Not here: the sender
 //! (`core::offers`), and when the next piece may be requested (`pull`).
@@ -84,10 +84,21 @@ impl Downloads {
         !self.turns.is_empty()
     }
 
-    /// The first turn whose source can be asked for more. A slow source must not hold up the others.
+    /// The first turn whose source can be asked for more. A slow source must not hold up the others, so
+    /// the pages of different sources share the window.
     pub(super) fn next_turn(&self, window: &Window) -> Option<Turn> {
-        let place = self.turns.iter().position(|(from, _)| window.has_room_for(*from))?;
-        Some(Turn { place, source: self.turns[place].0 })
+        let is_page =
+            |id| self.open.get(id).is_some_and(|it| it.offer.content == OfferContent::Page);
+        let mut ready = self.turns.iter().enumerate().filter(|(_, id)| window.has_room_for(id.0));
+        let pages = ready.clone().take_while(|(_, id)| is_page(*id));
+        let least_busy = pages.min_by_key(|(_, id)| window.load_of(id.0));
+        let (place, &(source, _)) = least_busy.or_else(|| ready.next())?;
+        Some(Turn { place, source })
+    }
+
+    /// How many frames of a source are being fetched, or wait for their turn.
+    pub(super) fn count_of(&self, source: MemberNumber) -> usize {
+        self.open.range((source, 0)..=(source, u64::MAX)).count()
     }
 
     /// Whether a peer's answer to a round is being fetched.
@@ -193,9 +204,24 @@ impl AntiEntropy {
         }
     }
 
+    /// Passes the exchange of a page on to a far faster source, unless much of the page has arrived.
+    fn leave_slow_source(&mut self, core: &Core, id @ (from, _): DownloadId) {
+        let download = self.downloads.open.get(&id).filter(|it| {
+            it.offer.content == OfferContent::Page && it.requested <= it.offer.bytes / 4
+        });
+        let Some(id) = download.map(|it| it.head.request) else { return };
+        let Some(mut exchange) = self.exchanges.take(id) else { return };
+        if exchange.peer == from && self.has_faster_source(core, &exchange) {
+            self.change_source(core, &mut exchange);
+            self.continued.push_front(id);
+        }
+        self.exchanges.restore(id, exchange);
+    }
+
     /// Requests at most so many further bytes of the frame at this place, unless it is no longer needed.
     pub(super) fn request_piece(&mut self, core: &mut Core, place: usize, most: u32) {
         let Some(id @ (from, offer)) = self.downloads.turns.remove(place) else { return };
+        self.leave_slow_source(core, id);
         let Some(download) = self.downloads.open.get_mut(&id) else { return };
         let head = download.head;
         let is_needed = match &download.offer.content {

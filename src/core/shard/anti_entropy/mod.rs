@@ -315,9 +315,7 @@ impl AntiEntropy {
         let due = self.next_round.is_some_and(|at| at <= core.now.elapsed);
         if due {
             let slots_left = core.slots_to_copy();
-            let is_rebalancing = core.view.as_ref().is_some_and(|view| {
-                view.ring.partitions.iter().any(|at| at.goal.is_some() || at.change.is_some())
-            });
+            let is_rebalancing = core.view.as_ref().is_some_and(|view| is_rebalancing(&view.ring));
             if is_rebalancing || self.may_be_behind() {
                 core.copying.meter.keep(core.now.elapsed);
             }
@@ -372,6 +370,10 @@ impl AntiEntropy {
     }
 }
 
+fn is_rebalancing(ring: &Ring) -> bool {
+    ring.partitions.iter().any(|at| at.goal.is_some() || at.change.is_some())
+}
+
 /// The peer after `last`, in round-robin order.
 fn next_after(last: Option<MemberNumber>, peers: &BTreeSet<MemberNumber>) -> Option<MemberNumber> {
     let later = peers.iter().find(|peer| Some(**peer) > last);
@@ -384,6 +386,9 @@ impl AntiEntropy {
         if self.ring.as_ref().is_some_and(|before| before.copy_rate != view.ring.copy_rate) {
             core.copying.rate.free_at = Duration::ZERO;
             self.held_until = Some(core.now.elapsed);
+        }
+        if is_rebalancing(&view.ring) && !self.ring.as_deref().is_some_and(is_rebalancing) {
+            core.copying.meter.restart();
         }
         if self.ring.is_none() {
             self.recall_interrupted(core);

@@ -15,6 +15,8 @@ impl AntiEntropy {
     /// What this shard's meter shows.
     pub(in crate::shard) fn own_progress(&self, core: &Core) -> CopyProgress {
         let mut own = core.copying.meter.progress(core.now.elapsed, core.load_shedder.worked);
+        own.has_step = core.has_incoming();
+        own.receives_hints = core.copying.receives_hints(core.now.elapsed);
         match &mut own.stuck {
             Some(stuck) if !core.can_accept_pages() => stuck.cause = StuckCause::NoRoom,
             Some(stuck) if core.copying.disk.is_full() => stuck.cause = StuckCause::Fsync,

@@ -31,8 +31,11 @@ pub(super) const REQUEST_BYTES_MAX: u64 = 256 << 10;
 /// While hints arrive, one small page is requested in this many round trips.
 const CRAWL_ROUND_TRIPS: u32 = 16;
 
-/// No further slot is begun while this many wait for busy sources, because its source would be chosen blindly.
+/// No further slot is begun while this many wait for busy sources.
 const BLOCKED_EXCHANGES_MAX: usize = 4;
+
+/// So many large pages are fetched side by side: one from each of three replicas.
+const PAGES_IN_PARALLEL: usize = 3;
 
 /// What a page is charged besides its contents.
 const PAGE_OVERHEAD: u64 = 256;
@@ -125,20 +128,33 @@ impl AntiEntropy {
                 return;
             }
             if let Some(turn) = self.downloads.next_turn(&core.copying.window) {
-                self.request_piece(core, turn.place, piece_bytes(core, turn.source));
+                // Otherwise one large value would leave the other sources idle.
+                let are_few = self.in_flight.len() < self.continued.len() + PAGES_IN_PARALLEL
+                    && !self.yields_to_hints(core);
+                if !(are_few && self.start_page(core, may_begin)) {
+                    self.request_piece(core, turn.place, piece_bytes(core, turn.source));
+                }
             } else if self.yields_to_hints(core) && core.copying.window.requests() > 0 {
                 return;
             } else if let Some(until) = self.crawls_until(core) {
                 self.held_until = Some(until);
                 return;
-            } else if let Some((id, exchange)) = self.next_continued(core) {
-                self.request_page(core, id, exchange);
-            } else if may_begin && self.continued.len() < BLOCKED_EXCHANGES_MAX {
-                self.begin_exchange(core);
-            } else {
+            } else if !self.start_page(core, may_begin) {
                 return;
             }
         }
+    }
+
+    /// Requests the next page of an exchange, or else begins one. Returns `false` if neither is possible.
+    fn start_page(&mut self, core: &mut Core, may_begin: bool) -> bool {
+        if let Some((id, exchange)) = self.next_continued(core) {
+            self.request_page(core, id, exchange);
+        } else if may_begin && self.continued.len() < BLOCKED_EXCHANGES_MAX {
+            self.begin_exchange(core);
+        } else {
+            return false;
+        }
+        true
     }
 
     /// Takes the first waiting exchange whose source can be asked for more. A slow source must not hold

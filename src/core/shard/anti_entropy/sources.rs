@@ -2,7 +2,8 @@
 //!
 //! A slot is queued for the first peer whose clock showed a difference. When there is much to copy, it
 //! goes to whichever replica at the same distance has the least to do. The pages of a large slot come
-//! from them in turn, since any replica whose clock covers that of the first page can continue.
+//! from them in turn, since any replica whose clock covers that of the first page can continue. A replica
+//! that is far slower than another is left out, or the end of the copy would wait for its last values.
 //!
 //! The own zone comes first. Before a slot is pulled from another zone, it is pulled from a
 //! replica in this one, so that only what the whole zone lacks crosses the link.
@@ -90,19 +91,54 @@ impl AntiEntropy {
     }
 
     /// Passes an exchange on to another source if the present one has done its share, or is busy.
-    pub(super) fn change_source(&self, core: &Core, exchange: &mut Exchange) {
+    pub(super) fn change_source(&mut self, core: &Core, exchange: &mut Exchange) {
         let is_due = exchange.bytes_from_source
             >= core.config.source_turn_bytes / u64::from(core.config.shards)
-            || !core.copying.window.has_room_for(exchange.peer);
-        if exchange.may_change_source && exchange.after.is_some() && is_due {
-            exchange.peer = self.least_busy(core, exchange.slot, exchange.peer);
-            exchange.bytes_from_source = 0;
+            || !core.copying.window.has_room_for(exchange.peer)
+            || self.downloads.count_of(exchange.peer) > 0;
+        if !exchange.may_change_source || !is_due && !self.has_faster_source(core, exchange) {
+            return;
         }
+        let next = self.least_busy(core, exchange.slot, exchange.peer);
+        if exchange.after.is_none() && next != exchange.peer {
+            // No page has arrived yet, so the next source is a substitute for the whole slot.
+            exchange.first_source = next;
+            exchange.is_proof = false;
+            if self.detours.next_source(exchange.slot).is_none() {
+                exchange.is_substitute = true;
+                self.detours.0.insert(exchange.slot, exchange.peer);
+            }
+        }
+        exchange.peer = next;
+        exchange.bytes_from_source = 0;
     }
 
-    /// Of `peer` and the complete replicas that are as near, the one with the least to do.
+    /// Whether an exchange could go on at a far faster source.
+    pub(super) fn has_faster_source(&self, core: &Core, exchange: &Exchange) -> bool {
+        let sources = self.sources(core, exchange.slot, exchange.peer);
+        exchange.may_change_source && is_far_slower(core, exchange.peer, &sources)
+    }
+
+    /// Of the sources that could stand in for `peer`, the one with the least to do.
     fn least_busy(&self, core: &Core, slot: Slot, peer: MemberNumber) -> MemberNumber {
         let Some(view) = &core.view else { return peer };
+        let partition = view.ring.partition(slot);
+        let sources = self.sources(core, slot, peer);
+        let fast = sources.iter().copied().filter(|it| !is_far_slower(core, *it, &sources));
+        // The shards of a node know nothing of each other, so a tie must not go to the same replica in all.
+        fast.min_by_key(|it| {
+            (
+                self.downloads.count_of(*it),
+                core.copying.window.load_of(*it),
+                partition.coordinator_rank(slot, *it),
+            )
+        })
+        .unwrap_or(peer)
+    }
+
+    /// `peer`, and the complete replicas that are as near.
+    fn sources(&self, core: &Core, slot: Slot, peer: MemberNumber) -> Vec<MemberNumber> {
+        let Some(view) = &core.view else { return vec![peer] };
         let partition = view.ring.partition(slot);
         let is_fit = |it: &MemberNumber| {
             *it != view.me
@@ -116,11 +152,10 @@ impl AntiEntropy {
                     partition.first,
                 )
         };
-        let all = [peer].into_iter().chain(partition.row.iter().copied().filter(is_fit));
-        // The shards of a node know nothing of each other, so a tie must not go to the same replica in all.
-        all.min_by_key(|it| {
-            (core.copying.window.load_of(*it), partition.coordinator_rank(slot, *it))
-        })
-        .unwrap_or(peer)
+        [peer].into_iter().chain(partition.row.iter().copied().filter(is_fit)).collect()
     }
+}
+
+fn is_far_slower(core: &Core, source: MemberNumber, others: &[MemberNumber]) -> bool {
+    others.iter().any(|other| core.copying.window.is_far_slower(core.now.elapsed, source, *other))
 }

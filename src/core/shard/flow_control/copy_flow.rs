@@ -28,6 +28,9 @@ const HINT_BACKLOG_BYTES: u64 = 8 << 10;
 /// The rate is the mean over about this many seconds.
 const SAMPLES_MAX: usize = 10;
 
+/// About how long the window takes to open on a distant link.
+const SLOW_START_TIME: Duration = Duration::from_secs(5);
+
 /// A copy is stuck after this time without progress, and has ended after this time without work.
 const STUCK_TIME: Duration = Duration::from_secs(30);
 const END_TIME: Duration = Duration::from_secs(5);
@@ -158,6 +161,12 @@ impl Meter {
         self.failure = None;
     }
 
+    /// Counts from zero, so that a ring change does not inherit the bytes and the rate of an earlier copy.
+    pub(in crate::shard) fn restart(&mut self) {
+        self.copied = CopiedBytes::default();
+        self.samples.clear();
+    }
+
     /// Notes how long a source has taken to answer a request.
     pub(in crate::shard) fn on_answer(&mut self, source: MemberNumber, time: Duration) {
         *self.request_times.entry(source).or_default() += time;
@@ -218,6 +227,7 @@ impl Meter {
             copied: self.copied.all,
             copied_values: self.copied.values,
             rate: first.map_or(0, |first| self.rate_since(first.at, now)),
+            is_rate_steady: first.is_some_and(|first| now >= first.at + SLOW_START_TIME),
             limit: held_by.max(is_busy.then_some(CopyLimit::Processor)).unwrap_or(
                 if 2 * self.source_disk_time > request_time {
                     CopyLimit::SourceDisk

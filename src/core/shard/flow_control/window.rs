@@ -44,6 +44,12 @@ const ROUND_TRIPS_PER_PROBE: u32 = 48;
 /// A path's cap is what it delivers in its shortest delay and [`TARGET_MAX`], times this factor.
 const CAP_GAIN: f64 = 1.5;
 
+/// A peer is far slower than another if that delivers this many times as much, with at most half the delay.
+/// This holds only for some time after its last answer, so that it gets another chance.
+const FAR_SLOWER_FACTOR: u64 = 3;
+const FAR_SLOWER_DELAY_MIN: Duration = Duration::from_millis(30);
+const FAR_SLOWER_TIME: Duration = Duration::from_secs(2);
+
 /// About three packets. Small requests leave in bursts of this size, or each would take a packet of its own.
 const BURST_BYTES: u64 = 4 << 10;
 
@@ -181,6 +187,22 @@ impl Window {
             (path.in_flight.bytes / BURST_BYTES, path.answered / BURST_BYTES)
         });
         (!self.has_room_for(peer), bursts, self.last_peer != Some(peer))
+    }
+
+    /// Whether a peer has recently answered far more slowly than another. A bottleneck at this node delays
+    /// all peers alike.
+    pub(in crate::shard) fn is_far_slower(
+        &self,
+        now: Duration,
+        peer: MemberNumber,
+        other: MemberNumber,
+    ) -> bool {
+        self.paths.get(&peer).zip(self.paths.get(&other)).is_some_and(|(path, other)| {
+            path.last.is_some_and(|(_, at)| now < at + FAR_SLOWER_TIME)
+                && other.cap > path.cap * FAR_SLOWER_FACTOR
+                && other.timeouts == 0
+                && path.delay > FAR_SLOWER_DELAY_MIN.max(other.delay * 2)
+        })
     }
 
     /// The time at which this many round trips will have passed since the last answer.

@@ -15,6 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::ring::{MemberNumber, Token};
 
+/// About the time that the steps of the ring take after the last byte.
+const LAST_STEPS: Duration = Duration::from_secs(1);
+
 /// A message about copied data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CopyMessage {
@@ -152,12 +155,18 @@ pub struct CopyProgress {
     pub copied_values: u64,
     /// The recent bytes per second.
     pub rate: u64,
+    /// Whether that was measured for long enough that the slow start of a copy does not distort it.
+    pub is_rate_steady: bool,
     /// What keeps the rate from being higher.
     pub limit: CopyLimit,
     /// The source for which it spends most of its time waiting, if that is a single one.
     pub slow_source: Option<MemberNumber>,
     /// Whether it makes no progress.
     pub stuck: Option<StuckCopy>,
+    /// Whether a step of the ring waits for its copy.
+    pub has_step: bool,
+    /// Whether fallbacks are delivering a backlog of hints to it.
+    pub receives_hints: bool,
 }
 
 impl CopyProgress {
@@ -176,6 +185,23 @@ impl CopyProgress {
         self.rate = self.rate.saturating_add(more.rate);
         self.limit = self.limit.max(more.limit);
         self.stuck = self.stuck.max(more.stuck);
+        self.is_rate_steady |= more.is_rate_steady;
+        self.has_step |= more.has_step;
+        self.receives_hints |= more.receives_hints;
+    }
+
+    /// About how long a ring change with these copies will still take. `None` while a rate is unknown.
+    pub fn time_left<'a>(copies: impl Iterator<Item = &'a Self> + Clone) -> Option<Duration> {
+        // The member with the slowest link is also the last to get up to speed.
+        let is_starting =
+            |it: &Self| it.rate == 0 || !it.is_rate_steady && it.copied < it.left() / 2;
+        if copies.clone().any(|it| it.has_step && it.left() > 0 && is_starting(it)) {
+            return None;
+        }
+        // A member whose turn has not come yet will probably be as fast as the others.
+        let fastest = copies.clone().map(|it| it.rate).max().filter(|rate| *rate > 0)?;
+        let seconds = copies.map(|it| it.left() / if it.rate > 0 { it.rate } else { fastest });
+        Some(Duration::from_secs(seconds.max()?).saturating_add(LAST_STEPS))
     }
 
     /// About how many bytes are left to copy. Keys are assumed to take the same share as so far.

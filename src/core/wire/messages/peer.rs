@@ -385,6 +385,11 @@ pub struct RecoveryState {
 }
 
 impl RecoveryState {
+    /// Whether the member is still getting writes that it has lost or missed.
+    pub fn is_catching_up(&self) -> bool {
+        self.slots > 0 || self.behind > 0 || self.copy.receives_hints
+    }
+
     /// Adds what another shard lacks.
     pub fn add(&mut self, more: RecoveryState) {
         self.slots += more.slots;

@@ -8,10 +8,12 @@
 //! - `clients`: every read succeeds.
 //! - `queue`: the queue of the link stays so short that heartbeats would get through.
 //! - `share`: no source sends much more than the others.
+//! - `progress`: what `status` says meanwhile is true.
 //! - `placed`: in the end every replica has its keys.
 //!
 //! Not here: faults during a copy, which all other histories have.
 
+mod progress;
 mod world;
 
 use std::sync::Arc;
@@ -22,7 +24,7 @@ use ringdove::ring::steps::{Limits, Newcomer, Progress, RingChange, advance, app
 use ringdove::ring::{Member, Ring, Token};
 use ringdove::rules::Rule;
 use ringdove::shard::{Event, Origin};
-use ringdove::wire::{Basis, Frame, Get, Level, Put, Request, Response};
+use ringdove::wire::{Basis, Frame, Get, Level, Put, Question, Request, Response};
 
 use self::world::{Machine, Place, World, number};
 use crate::random::SimRng;
@@ -50,6 +52,9 @@ const RING_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A member that is silent for this long behind a slow link is taken for down.
 const QUEUE_MAX: Duration = Duration::from_millis(1_300);
+
+/// The slowest link of a source: 400 kbit/s.
+const SOURCE_RATE_MIN: f64 = 50e3;
 
 /// The node behind the slow link.
 const FAR: usize = 3;
@@ -79,6 +84,8 @@ struct Plot {
     value_bytes: u64,
     /// The keys are in one of this many slots.
     slot_stride: u16,
+    /// How many times slower a slow source's link is than those of the others.
+    source_slowdown: f64,
 }
 
 impl Plot {
@@ -99,7 +106,20 @@ impl Plot {
             shards: rng.pick(&[1, 1, 4, 16]),
             value_bytes: rng.pick(&[100, 2_000, 10_000, 100_000, 1_000_000, 8_000_000]),
             slot_stride: rng.pick(&[1, 31, 1_023]),
+            source_slowdown: rng.pick(&[2.0, 6.0, 25.0]),
         }
+    }
+
+    /// The bytes per second that the other nodes can send. Beside a slow source they have a limit too, so
+    /// that the copy takes long enough for an estimate.
+    fn other_links(&self) -> Option<f64> {
+        (self.cause == Cause::Source).then_some(self.bytes_per_second / 2.0)
+    }
+
+    /// How long a value may take. A source with less than a third of the others' speed must not be waited for.
+    fn time_of_one_value(&self) -> Duration {
+        let rate = self.other_links().map_or(self.bytes_per_second, |rate| rate / 3.0);
+        Duration::from_secs_f64(self.value_bytes as f64 / rate)
     }
 
     /// The node that copies.
@@ -111,10 +131,12 @@ impl Plot {
         let bytes = ((self.bytes_per_second * PLANNED_TIME.as_secs_f64()) as u64).min(BYTES_MAX);
         // With one small key in each slot, the clocks would outweigh the data.
         let stride = if self.value_bytes < 1_000 { 31 } else { self.slot_stride };
+        // A value comes from one source, so it takes several for the sources to share the work.
+        let keys_min = if self.cause == Cause::Source { 16 } else { 2 };
         let all =
             (0..).map(|number: u64| Key::new("default", &number.to_le_bytes()).expect("a key"));
         all.filter(|key| Token::of(key).slot().number().is_multiple_of(stride))
-            .take((bytes / self.value_bytes).clamp(2, KEYS_MAX) as usize)
+            .take((bytes / self.value_bytes).clamp(keys_min, KEYS_MAX) as usize)
             .collect()
     }
 }
@@ -169,7 +191,7 @@ impl History {
 
     /// Sends a client's request to the first node. Its ID is the time in microseconds.
     fn request(&mut self, message: Request) {
-        let token = Token::of(message.keyed().expect("it has a key").key);
+        let token = message.keyed().map_or(Token(0), |it| Token::of(it.key));
         let request = self.world.now.as_micros() as u64;
         let frame = Frame { slot: token.slot(), epoch: self.ring.epoch, request, token, message };
         self.world.step(
@@ -182,6 +204,7 @@ impl History {
         for machine in &mut self.world.machines {
             machine.uplink.served = 0;
             machine.downlink.served = 0;
+            machine.uplink.rate = self.plot.other_links();
             machine.reads.rate = self.plot.reads_per_second;
             machine
                 .disks
@@ -190,7 +213,10 @@ impl History {
         }
         let far = &mut self.world.machines[FAR];
         far.is_up = true;
-        far.downlink.rate = Some(self.plot.bytes_per_second);
+        far.downlink.rate = Some(match self.plot.other_links() {
+            Some(rate) => (rate / self.plot.source_slowdown).max(SOURCE_RATE_MIN),
+            None => self.plot.bytes_per_second,
+        });
         far.uplink.rate = far.downlink.rate;
         far.delay = self.plot.round_trip / 2;
         self.world.machines[2].is_up = self.plot.cause != Cause::Replace;
@@ -263,6 +289,7 @@ impl History {
             .max(plot.reads_per_second.map_or(0.0, |rate| keys / rate));
         let bound = Duration::from_secs_f64(least / USED_SHARE)
             + FIXED_TIME
+            + plot.other_links().map_or(Duration::ZERO, |_| plot.time_of_one_value())
             + plot.round_trip * FIXED_ROUND_TRIPS;
         let began = self.world.now;
         while !self.has_ended() && self.world.now - began < bound {
@@ -279,6 +306,9 @@ impl History {
                 }
                 .into(),
             );
+            if (self.world.now - began).subsec_millis() == 0 {
+                self.request(Request::Question(Question::Status));
+            }
             self.world.run(RING_INTERVAL);
         }
         let crossed = self.world.machines[plot.receiver()].downlink.served as f64;
@@ -322,6 +352,9 @@ impl History {
             .into_iter()
             .filter(|(_, is_broken)| *is_broken)
             .map(|(checker, _)| Violation::new(checker, line.clone()))
+            .chain(
+                self.false_status().map(|it| Violation::new("progress", format!("{it}; {line}"))),
+            )
             .collect();
         (line, violations)
     }

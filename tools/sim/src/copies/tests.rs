@@ -1,6 +1,7 @@
 //! Some drawn histories, and fixed ones for what an operator can do to a copy.
 
 use ringdove::ring::steps::SettingChange;
+use ringdove::wire::RecoveryState;
 
 use super::*;
 
@@ -16,6 +17,7 @@ fn plot(cause: Cause) -> Plot {
         shards: 1,
         value_bytes: 10_000,
         slot_stride: 1,
+        source_slowdown: 25.0,
     }
 }
 
@@ -24,6 +26,14 @@ impl History {
         let next = apply_changes(&self.ring, &[change], |it| self.is_up(it));
         self.ring = Arc::new(next.expect("it is granted"));
         self.world.publish(&self.ring);
+    }
+
+    /// What `status` says about a node.
+    fn status_of(&mut self, node: usize) -> RecoveryState {
+        self.request(Request::Question(Question::Status));
+        self.world.run(RING_INTERVAL);
+        let (_, mut status) = self.world.statuses.pop().expect("it is answered");
+        status.recovering.remove(&number(node)).unwrap_or_default()
     }
 
     /// Lets time pass. Returns the bytes that the copying node has received meanwhile.
@@ -76,15 +86,32 @@ fn a_paused_copy_leaves_the_link_alone_and_can_be_resumed() {
 }
 
 #[test]
-fn a_slow_source_does_not_hold_up_the_others() {
-    for value_bytes in [10_000, 1_000_000] {
-        let mut history = History::new(3, Plot { value_bytes, ..plot(Cause::Source) });
-        // Through this link alone, the data would take more than a minute.
-        history.plot.bytes_per_second = 250e3;
-        history.begin_copy();
-        let all = history.lacked_by(FAR + 1).count();
-        history.received_in(10 * SECOND);
-        let left = history.lacked_by(FAR + 1).count();
-        assert!(left * 3 <= all, "{left} of {all} values of {value_bytes} bytes are left");
+fn a_slow_source_holds_up_neither_the_copy_nor_its_estimate() {
+    for value_bytes in [10_000, 100_000, 1_000_000] {
+        // The slow source would need 20 s for one of the largest values.
+        let (_, violations) = History::new(3, Plot { value_bytes, ..plot(Cause::Source) }).run();
+        assert!(violations.is_empty(), "{}", violations[0]);
     }
+}
+
+#[test]
+fn a_change_does_not_count_the_bytes_of_the_one_before() {
+    let mut history = History::new(4, plot(Cause::Join));
+    history.begin_copy();
+    assert!((0..30).any(|_| history.received_in(SECOND) > 0 && history.has_ended()));
+    assert!(history.status_of(FAR).copy.copied > 10_000_000);
+    history.change(RingChange::Leave(number(1)));
+    let copy = history.status_of(FAR).copy;
+    assert!(copy.copied == 0 && copy.left() > 1_000_000, "{copy:?}");
+}
+
+#[test]
+fn a_member_is_catching_up_while_hints_arrive() {
+    let mut history = History::new(5, plot(Cause::Hints));
+    history.begin_copy();
+    history.received_in(3 * SECOND);
+    // Comparisons need not have found any of the writes that the hints bring.
+    assert!(RecoveryState { behind: 0, ..history.status_of(FAR) }.is_catching_up());
+    history.received_in(30 * SECOND);
+    assert!(history.has_ended() && !history.status_of(FAR).is_catching_up());
 }

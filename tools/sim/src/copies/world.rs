@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use ringdove::ring::steps::Report;
 use ringdove::ring::{Liveness, MemberNumber, Peer, Ring, View};
-use ringdove::shard::{Effect, Event, Now, Shard, ShardConfig};
+use ringdove::shard::{Effect, Event, Gathered, Now, Shard, ShardConfig};
 use ringdove::storage::{MemoryDisk, Options, Store};
 use ringdove::wire::{Frame, Payload, Response, encode};
 
@@ -101,6 +101,8 @@ pub(super) struct World {
     pub(super) reports: BTreeMap<Report, usize>,
     /// The replies to clients, with their request IDs and times.
     pub(super) replies: Vec<(u64, Duration, Response)>,
+    /// The answers to `status`, with their times.
+    pub(super) statuses: Vec<(Duration, Gathered)>,
 }
 
 pub(super) fn number(node: usize) -> MemberNumber {
@@ -192,6 +194,7 @@ impl World {
                     self.replies.push((origin.request, now, frame.message))
                 }
                 Effect::Report(report) => *self.reports.entry(report).or_default() += 1,
+                Effect::Gathered(_, counts) => self.statuses.push((now, counts)),
                 _ => {}
             }
         }
