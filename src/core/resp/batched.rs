@@ -30,8 +30,8 @@ use crate::fields::{Reader, WriteFields};
 use crate::key::{KEY_BYTES_MAX, Key};
 use crate::ring::BucketPolicy;
 use crate::wire::{
-    BATCHED_BYTES_MAX, Basis, BatchedCommand, Command, CommandResult, CommandRunner, Commands,
-    ConfirmedReplica, KeyAccess, Level, PlainKey, Put, Request,
+    BATCHED_BYTES_MAX, Basis, BatchTerms, BatchedCommand, Command, CommandResult, CommandRunner,
+    Commands, ConfirmedReplica, KeyAccess, Level, PlainKey, Put, Request,
 };
 
 const IS_RESP3: u8 = 1;
@@ -63,6 +63,32 @@ impl<'a> Batchable<'a> {
         let access = COMMANDS[index].batched_access(peeked.count)?;
         let has_key = (1..=KEY_BYTES_MAX).contains(&peeked.key.len());
         has_key.then_some(Batchable { bytes: peeked.bytes, key: peeked.key, access, index })
+    }
+
+    /// Whether the bucket's policy chooses the command's levels, as it would for its request. A plain read
+    /// or write has one level. An operation has both, and the client must have named neither.
+    #[inline]
+    fn follows_policy(&self, settings: &Settings) -> bool {
+        match self.access {
+            KeyAccess::Read if !COMMANDS[self.index].is_always_planned() => settings.read.is_none(),
+            KeyAccess::Overwrite => settings.write.level.is_none(),
+            KeyAccess::Read | KeyAccess::Update => settings.write.level.or(settings.read).is_none(),
+        }
+    }
+
+    /// The command's levels and options on a connection with these settings.
+    #[inline]
+    pub(super) fn terms(&self, settings: &Settings) -> BatchTerms {
+        let policy =
+            if self.follows_policy(settings) { settings.policy() } else { BucketPolicy::default() };
+        let read = settings.read.unwrap_or(policy.read_level);
+        let write = settings.write.level.unwrap_or(policy.write_level);
+        BatchTerms {
+            read: if self.access == KeyAccess::Overwrite { Level::Quorum } else { read },
+            write: if self.access.writes() { write } else { Level::Quorum },
+            local: settings.write.local || policy.local,
+            available: settings.write.available || policy.available,
+        }
     }
 
     /// Replaces `out` by the [`Key::as_bytes`] of the command's key in this bucket.
@@ -103,9 +129,12 @@ impl<'a> Body<'a> {
     #[inline]
     pub(super) fn put(settings: &Settings, command: &Batchable<'_>, out: &mut Vec<u8>) {
         // As for a request, the policy is that of the node which the client talks to.
-        let ttl_ms = if command.access.writes() { settings.policy().ttl_ms } else { None };
+        let policy =
+            if command.access.writes() { settings.policy() } else { BucketPolicy::default() };
+        let ttl_ms = policy.ttl_ms;
+        let is_strict = settings.write.strict || policy.strict && command.follows_policy(settings);
         let version = if settings.version == Version::Three { IS_RESP3 } else { 0 };
-        let strictness = if settings.write.strict { IS_STRICT } else { 0 };
+        let strictness = if is_strict { IS_STRICT } else { 0 };
         out.put_byte(version | strictness | if ttl_ms.is_some() { HAS_TTL } else { 0 });
         out.put_run(settings.bucket.as_bytes());
         out.put_run(settings.name.as_bytes());

@@ -59,8 +59,13 @@ pub struct BucketPolicy {
 }
 
 impl BucketPolicy {
-    /// Whether commands can be batched under it: it sets nothing but a default TTL and notifications.
+    /// Whether commands can be batched under it.
     pub fn allows_batches(&self) -> bool {
+        self.coordinator.is_preferred() && self.history_ms.is_none()
+    }
+
+    /// Whether it treats a delete like no policy: it sets nothing but a default TTL and notifications.
+    pub fn leaves_deletes_alone(&self) -> bool {
         BucketPolicy { ttl_ms: None, events: EventClasses::NONE, ..*self }
             == BucketPolicy::default()
     }

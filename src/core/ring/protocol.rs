@@ -52,6 +52,8 @@ pub enum Feature {
     /// Large values are copied in pieces, the keys of a page share their residual context, members
     /// report the progress of their copies, and the ring can limit the rate.
     Copying,
+    /// Redis commands travel in batches at every level, and with every option.
+    BatchedLevels,
 }
 
 impl Feature {
@@ -73,6 +75,7 @@ impl Feature {
         Feature::Confirmations,
         Feature::RedisSettings,
         Feature::Copying,
+        Feature::BatchedLevels,
     ];
 
     /// The protocol of the newest feature.
@@ -96,7 +99,7 @@ impl Feature {
             | Feature::Handover
             | Feature::Confirmations
             | Feature::RedisSettings => 9,
-            Feature::Copying => 10,
+            Feature::Copying | Feature::BatchedLevels => 10,
         }
     }
 
@@ -131,6 +134,7 @@ impl Feature {
                 "`bucket map`, keyspace notifications and APPEND are refused, and each node has its own scripts."
             }
             Feature::Copying => "Copies are slower and show no bytes, and `copy-rate` is refused.",
+            Feature::BatchedLevels => "Redis commands at levels other than quorum are slower.",
         }
     }
 }

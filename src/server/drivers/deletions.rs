@@ -13,7 +13,9 @@ use crate::resp::put_batched_delete;
 use crate::ring::{BucketPolicy, Token};
 use crate::server::queues::inbox::frame_of;
 use crate::shard::event::Origin;
-use crate::wire::{BatchedReply, ClusterAnswer, DeleteKeys, DeletedKeys, KeyAccess, Response};
+use crate::wire::{
+    BatchTerms, BatchedReply, ClusterAnswer, DeleteKeys, DeletedKeys, KeyAccess, Response,
+};
 
 /// The number of a command is the ID of its deletion, followed by this many bits for its key's index.
 const INDEX_BITS: u32 = u16::BITS;
@@ -23,7 +25,7 @@ impl Driver {
     pub(super) fn delete_keys(&mut self, origin: Origin, DeleteKeys { bucket, keys }: DeleteKeys) {
         let policy = self.shard.view().and_then(|view| view.ring.policies.of(&bucket));
         let qualifies =
-            !is_serial_bucket(&bucket) && policy.is_none_or(BucketPolicy::allows_batches);
+            !is_serial_bucket(&bucket) && policy.is_none_or(BucketPolicy::leaves_deletes_alone);
         let names = keys.iter().take(if qualifies { DeleteKeys::KEYS_MAX } else { 0 });
         let valid = |(index, name): (u64, _)| Some((index, Key::new(&bucket, name).ok()?));
         let keys = Vec::from_iter((0..).zip(names.map(AsRef::as_ref)).filter_map(valid));
@@ -38,7 +40,8 @@ impl Driver {
             let token = Token::of(&key);
             let batch = &mut self.batches.open[usize::from(token.slot().shard(self.shards))];
             let put_body = |out: &mut Vec<u8>| put_batched_delete(&key, out);
-            let offset = batch.commands.push(token, KeyAccess::Overwrite, put_body);
+            let offset =
+                batch.commands.push(token, KeyAccess::Overwrite, BatchTerms::QUORUM, put_body);
             let number = id << INDEX_BITS | index;
             batch.senders.push(Sender { connection: DELETION_CONNECTION, number, offset });
             if batch.commands.is_full() {

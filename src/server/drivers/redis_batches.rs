@@ -52,7 +52,8 @@ impl Driver {
             let token = Token::of_bytes(key);
             let batch = &mut open[usize::from(token.slot().shard(self.shards))];
             let put_body = |out: &mut Vec<u8>| session.put_batched(&command, out);
-            let offset = batch.commands.push(token, command.access, put_body);
+            let offset =
+                batch.commands.push(token, command.access, session.batch_terms(&command), put_body);
             batch.senders.push(Sender { connection: id, number, offset });
             is_full = batch.commands.is_full();
             count += 1;

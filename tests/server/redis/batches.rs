@@ -70,6 +70,64 @@ fn few_commands_of_an_ordinary_load_fall_back_to_requests() {
     }
 }
 
+#[test]
+fn every_level_is_batched_whoever_chooses_it() {
+    let cluster = Cluster::start(&[1, 2, 1, 1]);
+    cluster.set_policy("db1", |it| (it.read_level, it.write_level) = (Level::One, Level::One));
+    cluster.set_policy("db2", |it| (it.read_level, it.write_level) = (Level::All, Level::All));
+    cluster.set_policy("db3", |it| it.strict = true);
+    cluster.set_policy("db4", |it| it.available = true);
+    cluster.set_policy("db5", |it| it.local = true);
+    let named =
+        ["READ one WRITE one", "READ all WRITE all", "STRICT yes", "AVAILABLE yes", "LOCAL yes"];
+    let choices = named.map(|it| format!("RD.LEVEL {it}")).into_iter();
+    for choice in choices.chain((1..=5).map(|database| format!("SELECT {database}"))) {
+        let mut redis = Redis::to(cluster.addrs[0]);
+        assert_eq!(first_error(&redis.pipeline(&[&choice])), None, "{choice}");
+        for command in ["SET s# v", "GET s#", "HSET h# f v", "HGET h# f"] {
+            // As above, a late replica makes a round fall back.
+            eventually(&format!("{command} after {choice}"), || {
+                let [before, _] = batched_and_declined(&cluster);
+                assert_eq!(first_error(&redis.pipeline(&for_keys(command, 50))), None, "{choice}");
+                let batched = batched_and_declined(&cluster)[0] - before;
+                (batched >= 40).then_some(()).ok_or(format!("{batched} were batched"))
+            });
+        }
+    }
+}
+
+#[test]
+fn a_batched_command_is_refused_exactly_where_its_request_is() {
+    let mut cluster = Cluster::start(&[1, 1, 1]);
+    cluster.set_policy("db1", |it| (it.read_level, it.write_level) = (Level::All, Level::All));
+    cluster.nodes[2].take().unwrap().kill();
+    (0..2).for_each(|node| cluster.wait_for_up(node, 2));
+    let commands = ["SET s v", "GET s", "TTL s", "EXPIRE s 99", "HSET h f v", "HGET h f", "DEL s"];
+    let choices = [
+        "STRICT no",
+        "READ one",
+        "WRITE one",
+        "WRITE 4",
+        "AVAILABLE yes",
+        "WRITE 2 LOCAL yes STRICT yes",
+    ];
+    let mut refusals = 0;
+    for choice in choices {
+        for command in commands {
+            // A connection whose commands were declined would skip the batches.
+            let mut redis = in_database(cluster.addrs[0], 1);
+            assert_eq!(first_error(&redis.pipeline(&[format!("RD.LEVEL {choice}")])), None);
+            let batched = redis.pipeline(&[command]);
+            // Inline commands are never batched.
+            redis.send_raw(format!("{command}\r\n").as_bytes());
+            let unbatched = redis.reply();
+            assert_eq!(first_error(&batched), first_error(&[unbatched]), "{command} with {choice}");
+            refusals += usize::from(first_error(&batched).is_some());
+        }
+    }
+    assert!((15..30).contains(&refusals), "{refusals}");
+}
+
 fn for_keys(form: &str, count: usize) -> Vec<String> {
     (0..count).map(|key| form.replace('#', &key.to_string())).collect()
 }

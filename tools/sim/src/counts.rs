@@ -182,6 +182,14 @@ counts! {
     exact_calls "routed calls in order",
     /// Requests that were served as batched commands.
     batched "batched commands",
+    /// Those of them that read or write at the level one.
+    batched_at_one "batched commands at one",
+    /// Those at the level all.
+    batched_at_all "batched commands at all",
+    /// Those that are local.
+    batched_local "local batched commands",
+    /// Those that are available.
+    batched_available "available batched commands",
     /// Batches of which several commands were served.
     shared_batches "batches that served several",
     /// Batches of several commands that one node passed on to another.

@@ -156,7 +156,18 @@ fn batched_commands_keep_every_promise_of_requests() {
     exercising(
         0..600,
         Profile::Batched,
-        claims!(batched, shared_batches, shared_forwards, declined, exact_calls, unknown_calls),
+        claims!(
+            batched,
+            batched_at_one,
+            batched_at_all,
+            batched_local,
+            batched_available,
+            shared_batches,
+            shared_forwards,
+            declined,
+            exact_calls,
+            unknown_calls
+        ),
     );
 }
 

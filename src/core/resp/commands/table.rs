@@ -161,6 +161,12 @@ impl Command {
         }
     }
 
+    /// Whether the command is always an operation, and never a plain read or write.
+    #[inline]
+    pub fn is_always_planned(&self) -> bool {
+        self.begin.is_none()
+    }
+
     /// The function that translates the command in the connection's bucket, if there is one.
     pub fn plan(&self, settings: &Settings) -> Option<Translate> {
         self.plan.filter(|_| self.serial_only == SerialOnly::Nothing || settings.is_serial())

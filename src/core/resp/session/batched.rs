@@ -16,7 +16,7 @@ use crate::resp::reply::Reply;
 use crate::resp::step::written;
 use crate::ring::Feature;
 use crate::wire::{
-    BatchedCommand, BatchedReply, Consistency, KeyAccess, Level, Outcome, PutReply, Response,
+    BatchTerms, BatchedCommand, BatchedReply, KeyAccess, Outcome, PutReply, Response,
 };
 
 /// The most commands that skip the batches after one was declined.
@@ -51,8 +51,6 @@ impl Session {
     /// Whether the connection's settings let its commands be batched.
     pub fn may_batch(&self) -> bool {
         let settings = &self.settings;
-        let is_quorum = |level: Option<Level>| level.is_none_or(|it| it == Level::Quorum);
-        let without_options = Consistency { level: None, strict: false, ..settings.write };
         settings.has(Feature::Confirmations)
             && self.next_bucket.is_none()
             && settings.transaction.is_none()
@@ -61,9 +59,6 @@ impl Session {
             && settings.channels.subscriptions.is_empty()
             && !settings.reads_serially
             && !settings.is_serial()
-            && is_quorum(settings.read)
-            && is_quorum(settings.write.level)
-            && without_options == Consistency::default()
             && settings.policy().allows_batches()
     }
 
@@ -73,6 +68,11 @@ impl Session {
     pub fn begin_batched(&mut self, command: &Batchable<'_>, now_ms: u64) -> Option<u64> {
         if self.backoff.to_skip > 0 {
             self.backoff.to_skip -= 1;
+            return None;
+        }
+        if !self.settings.has(Feature::BatchedLevels)
+            && self.batch_terms(command) != BatchTerms::QUORUM
+        {
             return None;
         }
         let lock = lock_of(command.key);
@@ -91,6 +91,12 @@ impl Session {
         added.index = Some(command.index);
         added.began_micros = began_micros;
         Some(number)
+    }
+
+    /// The levels and options of a command of this connection.
+    #[inline]
+    pub fn batch_terms(&self, command: &Batchable<'_>) -> BatchTerms {
+        command.terms(&self.settings)
     }
 
     /// Appends what a batch carries of a command of this connection.

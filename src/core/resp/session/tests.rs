@@ -250,7 +250,9 @@ fn the_time_of_a_declined_command_counts_from_the_start_of_its_batch() {
     model.session.set_clock(1_000);
     let number = model.session.begin_batched(&get, 0).expect("its key is free");
     let mut batch = wire::CommandBatchBuilder::default();
-    let offset = batch.push(Token(0), get.access, |out| model.session.put_batched(&get, out));
+    let offset = batch.push(Token(0), get.access, crate::wire::BatchTerms::QUORUM, |out| {
+        model.session.put_batched(&get, out)
+    });
     let batch = batch.finish();
 
     model.session.set_clock(101_000);
@@ -269,7 +271,9 @@ fn a_connection_leaves_the_batches_only_if_it_is_declined_again_and_again() {
         let Model { session, in_flight, out, .. } = &mut model;
         let mut batch = wire::CommandBatchBuilder::default();
         let get = Batchable::of(b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n").expect("it qualifies");
-        batch.push(Token(0), get.access, |out| session.put_batched(&get, out));
+        batch.push(Token(0), get.access, crate::wire::BatchTerms::QUORUM, |out| {
+            session.put_batched(&get, out)
+        });
         let batch = batch.finish();
         let numbers = Vec::from_iter((0..16).filter_map(|_| session.begin_batched(&get, 0)));
         for number in &numbers {
@@ -293,7 +297,9 @@ fn a_reply_waits_only_for_commands_that_have_arrived_with_its_own() {
             let command = Batchable::of(bytes.as_bytes()).expect("it qualifies");
             session.set_clock(*micros);
             session.begin_batched(&command, 0).expect("its key is free");
-            batch.push(Token(0), command.access, |out| session.put_batched(&command, out));
+            batch.push(Token(0), command.access, crate::wire::BatchTerms::QUORUM, |out| {
+                session.put_batched(&command, out)
+            });
         }
         let reply = wire::BatchedReply::Done(b"\0:1\r\n");
         session.end_batched((first, batch.finish().at(0)), reply, in_flight, out)

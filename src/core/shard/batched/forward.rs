@@ -1,7 +1,8 @@
 //! Decides which node runs a batched command, and passes the commands for other nodes on unchanged.
 //!
 //! A write goes only to the preferred replica of its key, and only while that is healthy. Otherwise it
-//! is declined, and `shard::forward` finds it another coordinator as a request.
+//! is declined, and `shard::forward` finds it another coordinator as a request. A read, and a write at
+//! the level one, may run on any replica.
 //!
 //! Invariant: as for requests, a write that may have reached its coordinator is never sent again. It
 //! ends as unknown if no reply comes, whereas a read is declined.
@@ -11,16 +12,17 @@ use std::time::Duration;
 
 use super::Batches;
 use super::replies::Source;
-use crate::ring::{MemberNumber, Scope, Slot, Token};
+use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::shard::core::Core;
 use crate::shard::event::Origin;
 use crate::shard::forward::wait_rules::{Quorum, next_probe};
 use crate::shard::forward::{Preference, can_coordinate};
 use crate::shard::get::confirm::fingerprint_to_send;
+use crate::shard::quorum::zones::is_in_scope;
 use crate::shard::replies::Head;
 use crate::wire::{
-    BatchedCommand, BatchedMessage, BatchedReply, CommandBatchBuilder, Confirm, KeyAccess, Level,
-    Options, ReplyBatch, ReplyBatchBuilder,
+    BatchTerms, BatchedCommand, BatchedMessage, BatchedReply, CommandBatchBuilder, Confirm,
+    KeyAccess, ReplyBatch, ReplyBatchBuilder,
 };
 
 /// Where a command runs.
@@ -41,48 +43,87 @@ pub(super) fn place_of(
 ) -> Option<Place> {
     let slot = command.token.slot();
     let view = core.view.as_ref().filter(|_| core.is_in_shard(slot))?;
-    // A member has chosen this node already. Two nodes with different rings must not pass a command
-    // back and forth.
-    let may_forward = matches!(source, Source::Driver(_));
-    if !command.access.writes() {
-        if core.replicas.others(slot).is_some() {
+    let terms = command.terms;
+    let options = terms.options();
+    let writes = command.access.writes();
+    if writes && must_check_first(core, command) {
+        return None;
+    }
+    let member = match source {
+        // The member means its own zone.
+        Source::Member(from, _) if !is_in_scope(view, options, from) => return None,
+        // It has chosen this node already. Two nodes with different rings must not pass a command back
+        // and forth.
+        Source::Member(..) => view.me,
+        Source::Driver(_) if writes && terms.is_routed() => {
+            Preference { slot, scope: options.scope(), options }.ready_replica(core)?
+        }
+        Source::Driver(_) if !writes && core.replicas.others(slot).is_some() => {
             return Some(Place::Here);
         }
         // A replica that does not count yet still coordinates its requests, by its own clock.
-        if view.is_replica(slot) {
-            return None;
-        }
-        let is_candidate = |it: &MemberNumber| *it != view.me && view.is_up(*it);
-        let replicas = view.ring.replica_set(slot).iter().copied().filter(is_candidate);
-        // Each further member costs a message, and a confirmation of its own.
-        let cost = |it: &MemberNumber| {
-            (core.slow_peers.distance(*it, !view.is_near(*it)), !outgoing.has_reads_for(*it))
+        Source::Driver(_) if view.is_replica(slot) => view.me,
+        Source::Driver(_) => nearest_replica(core, view, command, outgoing)?,
+    };
+    if member != view.me {
+        return is_in_scope(view, options, member).then_some(Place::At(member));
+    }
+    let others = core.replicas.others(slot)?;
+    let can_write = || {
+        can_coordinate(core, slot, options.scope())
+            && others.needed_for(terms.write, options).is_some()
+    };
+    (!writes || can_write()).then_some(Place::Here)
+}
+
+/// Whether a write could rely on a node that has been away. A request first changes the node's actor ID, or
+/// asks more replicas.
+#[inline]
+fn must_check_first(core: &Core, command: &BatchedCommand<'_>) -> bool {
+    core.is_actor_unchecked
+        || command.terms.read.is_one() && core.now.elapsed < core.distrusts_copy_until
+}
+
+/// The replica for a command that any replica may run, on a node that is none.
+#[inline]
+fn nearest_replica(
+    core: &Core,
+    view: &View,
+    command: &BatchedCommand<'_>,
+    outgoing: &Outgoing,
+) -> Option<MemberNumber> {
+    let writes = command.access.writes();
+    let is_candidate = |it: &MemberNumber| {
+        view.is_up(*it)
+            && is_in_scope(view, command.terms.options(), *it)
+            && !(writes && core.slow_peers.probed_at(*it).is_some())
+    };
+    let replicas = view.ring.replica_set(command.token.slot()).iter().copied().filter(is_candidate);
+    replicas.min_by_key(|it| {
+        let comes_later = if writes || command.terms.read.is_one() {
+            // This is the order of requests, so a client normally reads where it has written.
+            core.slow_peers.is_slow(*it, core.now.elapsed)
+        } else {
+            // Each further member costs a message, and a confirmation of its own.
+            !outgoing.has_reads_for(*it)
         };
-        return replicas.min_by_key(cost).filter(|_| may_forward).map(Place::At);
-    }
-    if may_forward {
-        let preference = Preference { slot, scope: Scope::Cluster, options: Options::NONE };
-        let preferred = preference.ready_replica(core)?;
-        if preferred != view.me {
-            return Some(Place::At(preferred));
-        }
-    }
-    (core.replicas.others(slot).is_some() && can_coordinate(core, slot, Scope::Cluster))
-        .then_some(Place::Here)
+        (core.slow_peers.distance(*it, !view.is_near(*it)), comes_later)
+    })
 }
 
 /// The commands of one batch that go to other nodes.
 #[derive(Default)]
 pub(super) struct Outgoing(Vec<Part>);
 
-/// The commands for one shard of a member. Reads and writes travel apart, because they fail in
-/// different ways.
+/// The commands with the same terms for one shard of a member. Reads and writes travel apart, because
+/// they fail in different ways.
 struct Part {
     member: MemberNumber,
     /// The number of classes between the two nodes, and a slot of this part's class.
     classes: u16,
     slot: Slot,
     writes: bool,
+    terms: BatchTerms,
     commands: CommandBatchBuilder,
     /// The index of each command in the batch that it has come in.
     indexes: Vec<Option<u16>>,
@@ -104,15 +145,24 @@ impl Outgoing {
     ) {
         let slot = command.token.slot();
         let writes = command.access.writes();
+        let terms = command.terms;
         let fits = |it: &Part| {
-            (it.member, it.writes) == (member, writes)
+            (it.member, it.writes, it.terms) == (member, writes, terms)
                 && it.slot.shard(it.classes) == slot.shard(it.classes)
                 && !it.commands.is_full()
         };
         let at = self.0.iter().position(fits).unwrap_or_else(|| {
             let classes = core.classes_with(member);
             let commands = CommandBatchBuilder::default();
-            self.0.push(Part { member, classes, slot, writes, commands, indexes: Vec::new() });
+            self.0.push(Part {
+                member,
+                classes,
+                slot,
+                writes,
+                terms,
+                commands,
+                indexes: Vec::new(),
+            });
             self.0.len() - 1
         });
         let part = &mut self.0[at];
@@ -132,6 +182,7 @@ pub(in crate::shard) struct ForwardedBatch {
     member: MemberNumber,
     slot: Slot,
     writes: bool,
+    terms: BatchTerms,
     /// For each command without a reply, its index in the batch that it has come in.
     indexes: Vec<Option<u16>>,
     unanswered: usize,
@@ -142,7 +193,7 @@ impl Batches {
     /// Sends the commands for other nodes.
     pub(super) fn forward(&mut self, core: &mut Core, source: Source, parts: Outgoing) {
         let now = core.now.elapsed;
-        for Part { member, slot, writes, commands, indexes, .. } in parts.0 {
+        for Part { member, slot, writes, terms, commands, indexes, .. } in parts.0 {
             let id = core.ids.draw();
             let commands = commands.finish();
             let bytes = commands.as_bytes().len() as u64;
@@ -157,8 +208,16 @@ impl Batches {
             let unanswered = indexes.len();
             self.in_flight += unanswered;
             core.metrics.forwards += unanswered as u64;
-            let batch =
-                ForwardedBatch { source, member, slot, writes, indexes, unanswered, deadline };
+            let batch = ForwardedBatch {
+                source,
+                member,
+                slot,
+                writes,
+                terms,
+                indexes,
+                unanswered,
+                deadline,
+            };
             self.forwarded.insert(id, next_probe(now, deadline), bytes, batch);
         }
     }
@@ -235,7 +294,11 @@ impl Batches {
         }
         self.in_flight -= batch.unanswered;
         let reply = if batch.writes {
-            let quorum = Quorum { slot: batch.slot, level: Level::Quorum, options: Options::NONE };
+            let quorum = Quorum {
+                slot: batch.slot,
+                level: batch.terms.write,
+                options: batch.terms.options(),
+            };
             let needed = quorum.give_up_writes(core, batch.unanswered);
             BatchedReply::Unknown { confirmed: 0, needed }
         } else {

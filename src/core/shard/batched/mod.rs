@@ -8,9 +8,10 @@
 //!
 //! A request keeps much state while it waits for its quorum. A batched command keeps none: the batch
 //! waits for one confirmation of all its slots (`confirm`), and the local copy is then as good as a
-//! quorum. A write also waits for its own acknowledgements, as any other.
+//! read at its level. Commands with different levels have a confirmation each. A write also waits for its
+//! own acknowledgements, as any other.
 //!
-//! This is only for the common case: the level quorum, a small command, and a healthy coordinator.
+//! This is only for the common case: a level within reach, a small command, and a healthy coordinator.
 //! Any other command is *declined*, and its front sends it as a request. So failover, read repair,
 //! expiry and refusals have their rules in one place, on the path of requests.
 //!
@@ -30,11 +31,11 @@ use super::in_flight::continuations::WriteEnd;
 use super::in_flight::verdict::Verdict;
 use super::in_flight::waiting::Waiting;
 use super::replies::{Head, ReplyTo};
-use crate::ring::{Feature, MemberNumber};
+use crate::ring::{Feature, MemberNumber, Slot};
 use crate::storage::KeyUse;
 use crate::wire::{
-    BatchedCommand, BatchedMessage, BatchedReply, CommandBatch, CommandRunner, KeyAccess,
-    REPLY_BYTES_MAX, ReplyBatchBuilder,
+    BatchedCommand, BatchedMessage, BatchedReply, CommandBatch, CommandRunner, KeyAccess, Level,
+    Options, REPLY_BYTES_MAX, ReplyBatchBuilder,
 };
 
 use forward::{ForwardedBatch, Outgoing, Place, place_of};
@@ -70,6 +71,39 @@ struct LocalCommands {
     source: Source,
     batch: CommandBatch,
     commands: Vec<Listed>,
+}
+
+/// The commands of one batch that share a confirmation.
+struct Unconfirmed {
+    level: Level,
+    options: Options,
+    commands: Vec<Listed>,
+    slots: Vec<Slot>,
+}
+
+impl Unconfirmed {
+    /// The group for a command. A new one has room for this many.
+    #[inline]
+    fn among<'a>(
+        groups: &'a mut Vec<Self>,
+        command: &BatchedCommand<'_>,
+        room: u16,
+    ) -> &'a mut Self {
+        let level = command.terms.read;
+        let options = command.terms.options();
+        let known = groups.iter().position(|it| it.level == level && it.options == options);
+        let at = known.unwrap_or_else(|| {
+            let commands = Vec::with_capacity(room.into());
+            groups.push(Unconfirmed {
+                level,
+                options,
+                commands,
+                slots: Vec::with_capacity(room.into()),
+            });
+            groups.len() - 1
+        });
+        &mut groups[at]
+    }
 }
 
 /// A command of a batch.
@@ -145,8 +179,7 @@ impl Shard {
         let is_admitted = is_switched
             && self.batches.runner.is_some()
             && self.has_room_for(batch.count().into(), batch.as_bytes().len());
-        let mut to_confirm = Vec::with_capacity(batch.count().into());
-        let mut slots = Vec::with_capacity(batch.count().into());
+        let mut to_confirm = Vec::new();
         let mut overwrites = Vec::new();
         let mut outgoing = Outgoing::default();
         let mut replies = ReplyBatchBuilder::default();
@@ -158,11 +191,13 @@ impl Shard {
                     overwrites.push(Listed::of(&command, index));
                 }
                 (Some(Place::Here), _) => {
-                    to_confirm.push(Listed::of(&command, index));
+                    let group =
+                        Unconfirmed::among(&mut to_confirm, &command, batch.count() - index);
+                    group.commands.push(Listed::of(&command, index));
                     if !matches!(source, Source::Member(from, head)
                         if is_confirmed_by_sender(&self.core, from, head.epoch, &command))
                     {
-                        slots.push(command.token.slot());
+                        group.slots.push(command.token.slot());
                     }
                 }
                 (Some(Place::At(member)), _) => outgoing.add(&self.core, member, index, &command),
@@ -174,11 +209,11 @@ impl Shard {
         }
         // The messages go first, so that the other nodes work while this one does.
         self.batches.forward(&mut self.core, source, outgoing);
-        if !to_confirm.is_empty() {
-            self.batches.in_flight += to_confirm.len();
-            let reason = Reason::Commands { in_flight: self.batches.in_flight };
+        for Unconfirmed { level, options, commands, slots } in to_confirm {
+            self.batches.in_flight += commands.len();
+            let reason = Reason::Commands { level, options, in_flight: self.batches.in_flight };
             let id = self.confirmations.begin(&mut self.core, reason, slots.into_iter());
-            let waiting = LocalCommands { source, batch: batch.clone(), commands: to_confirm };
+            let waiting = LocalCommands { source, batch: batch.clone(), commands };
             self.batches.confirming.insert(id, waiting);
         }
         self.run_commands(&LocalCommands { source, batch, commands: overwrites }, None, replies);

@@ -6,7 +6,7 @@
 
 use crate::causality::{Dot, DotSet};
 use crate::key::{Key, is_serial};
-use crate::ring::{Scope, Token, View};
+use crate::ring::{Token, View};
 use crate::rules::{Rule, holds};
 use crate::shard::Shard;
 use crate::shard::commands::no_op::found_part_done;
@@ -22,8 +22,8 @@ use crate::shard::put::{FastBatch, FastDelete};
 use crate::shard::replies::ReplyTo;
 use crate::storage::FoundKey;
 use crate::wire::{
-    BatchedCommand, Command, CommandResult, Commands, ConfirmedReplica, Expiry, KeyAccess, Level,
-    Options, PlainKey, PutRef, REPLY_BYTES_MAX, Request, Write,
+    BatchedCommand, Command, CommandResult, Commands, ConfirmedReplica, Expiry, KeyAccess,
+    PlainKey, PutRef, REPLY_BYTES_MAX, Request, Write,
 };
 
 /// What a command has written.
@@ -120,12 +120,18 @@ impl<'a> Replica<'a> {
         self.verdict.filter(|it| it.confirms(slot, self.shard.core.store.clock(slot)))
     }
 
-    /// Whether a quorum has the command's slot on its disks as it is here. Only then may a write that
-    /// finds nothing to do be answered at once (`commands::no_op`).
+    /// Whether the write level of replicas has the command's slot on its disks as it is here. Only then
+    /// may a write that finds nothing to do be answered at once (`commands::no_op`).
     #[inline]
     fn replicas_agree(&self, verdict: &Verdict) -> bool {
         let slot = self.command.token.slot();
-        !self.shard.core.has_changed_after(slot, verdict.durable)
+        let terms = self.command.terms;
+        let needed =
+            |level| self.shard.core.replicas.others(slot)?.needed_for(level, terms.options());
+        // Only the read level of replicas was asked.
+        (terms.read == terms.write
+            || needed(terms.write).is_some_and(|it| Some(it) <= needed(terms.read)))
+            && !self.shard.core.has_changed_after(slot, verdict.durable)
             && verdict.other_clocks(slot).next().is_none()
             || !holds(Rule::ConfirmNoOp)
     }
@@ -173,12 +179,18 @@ impl<'a> Replica<'a> {
         if self.is_forwarded { timeout_of_replica(config.timeout_default) } else { 0 }
     }
 
+    /// Whether a write may be as strict as this. A request explains why a local one may not.
+    #[inline]
+    fn allows_strictness(&self, is_strict: bool) -> bool {
+        !(is_strict && self.command.terms.local) || self.view().ring.counts_by_zone()
+    }
+
     /// Whether the command may change the key with these [`Key::as_bytes`] now.
     fn may_update(&self, key: &[u8]) -> bool {
         let token = self.command.token;
         let core = &self.shard.core;
         self.command.access == KeyAccess::Update
-            && can_coordinate(core, token.slot(), Scope::Cluster)
+            && can_coordinate(core, token.slot(), self.command.terms.options().scope())
             && !self.shard.commands.has_queue(token)
             && core.retention(key).is_none()
     }
@@ -193,7 +205,8 @@ impl<'a> Replica<'a> {
         // An expired value must not be counted, and only its bytes are sure to tell.
         let value = self.copy_value(&found, verdict.began_ms)?;
         let token = self.command.token;
-        let delete = FastDelete { token, key, value, strict, timeout_ms: self.timeout_ms() };
+        let terms = self.command.terms;
+        let delete = FastDelete { token, key, value, terms, strict, timeout_ms: self.timeout_ms() };
         let Shard { core, puts, .. } = &mut *self.shard;
         puts.delete_fast(core, self.reply_to, delete).then(|| {
             self.written = Written::All;
@@ -239,7 +252,8 @@ impl<'a> Replica<'a> {
             && members <= core.config.members_per_batch()
             && room.check(core).is_ok()
             && !core.lacks_own_dots(slot);
-        let terms = FastBatch::at_quorum(core, token, strict, timeout_ms).filter(|_| fits)?;
+        let terms =
+            FastBatch::of_command(core, &self.command, strict, timeout_ms).filter(|_| fits)?;
         core.store.keep_together(bytes);
         Some(terms)
     }
@@ -336,6 +350,9 @@ impl ConfirmedReplica for Replica<'_> {
             return None;
         }
         let is_typed = store.is_typed(token, bytes);
+        if !self.allows_strictness(is_strict) && commands.writes() {
+            return None;
+        }
         match Action::of(commands) {
             Action::ReadAndExpire if is_typed => return None,
             Action::ReadAndExpire => self.check_reply_size(bytes, verdict)?,
@@ -362,14 +379,16 @@ impl ConfirmedReplica for Replica<'_> {
     fn overwrite(&mut self, mut write: Write) -> bool {
         let key = write.put.key.as_bytes();
         let is_allowed = self.command.access == KeyAccess::Overwrite
-            && write.put.level == Level::Quorum
+            && self.allows_strictness(write.put.strict)
             && self.may_use(key)
             && self.shard.core.retention(key).is_none()
             && write.check().is_ok();
         if !is_allowed {
             return false;
         }
-        write.options = Options::NONE.with_routed(true);
+        let terms = self.command.terms;
+        write.put.level = terms.write;
+        write.options = terms.options().with_routed(terms.is_routed());
         write.put.timeout_ms = self.timeout_ms();
         let token = self.command.token;
         let is_begun = PutRef::of(&write).is_some_and(|put| {

@@ -118,6 +118,14 @@ impl OtherReplicas {
         near
     }
 
+    /// How many replicas a level needs, including this one. `None` unless that many are up and count.
+    #[inline]
+    pub(in crate::shard) fn needed_for(&self, level: Level, options: Options) -> Option<usize> {
+        let counted = self.in_scope(options);
+        let needed = level.needed(counted.copies());
+        (self.count_for(level) && (1..=counted.up().len() + 1).contains(&needed)).then_some(needed)
+    }
+
     /// Sorts the replicas into the order in which a read asks them. Slow ones come last, and a
     /// settling one just before those. The own zone comes before the others.
     #[inline]

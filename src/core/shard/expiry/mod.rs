@@ -39,7 +39,7 @@ use crate::ring::{Feature, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::Expiry;
 use crate::types::EXPIRY_WRITER;
-use crate::wire::{Basis, Get, Level, Options, Put, Write};
+use crate::wire::{Basis, BatchTerms, Get, Level, Options, Put, Write};
 
 pub(super) use credit::Credit;
 pub(super) use deadline_scan::DeadlineScan;
@@ -245,8 +245,14 @@ impl Removals {
                 && leaves_no_ttl_record(core, token, &key);
             let id = core.ids.draw();
             // A hint does not count: a later quorum read must meet a replica with the delete.
-            let delete =
-                FastDelete { token, key: key.as_bytes(), value: dot, strict: true, timeout_ms: 0 };
+            let delete = FastDelete {
+                terms: BatchTerms::QUORUM,
+                token,
+                key: key.as_bytes(),
+                value: dot,
+                strict: true,
+                timeout_ms: 0,
+            };
             if is_plain && puts.delete_fast(core, ReplyTo::Shard(id), delete) {
                 self.in_flight.insert(id, None);
                 self.removal_count += 1;

@@ -3,13 +3,14 @@
 //! The shard sends enough other replicas the fingerprints of the slots' clocks, and each answers with
 //! those of its clocks that differ. A write that was acknowledged at a quorum is on one of these
 //! replicas or on this one. So if the local clock covers theirs, the local copy has every such write,
-//! and reading it is as good as a read at quorum.
+//! and reading it is as good as a read at quorum. Other levels differ only in how many replicas are asked,
+//! and in which zone. At the level one, nobody is.
 //!
-//! A replica also lists the clocks that are not durable yet. So a slot that no answer lists is on a quorum
-//! of disks, which a write that finds nothing to do relies on.
+//! A replica also lists the clocks that are not durable yet. So a slot that no answer lists is on all
+//! their disks, which a write that finds nothing to do relies on.
 //!
 //! A replica that forwards an update sends its own fingerprint along. If that equals the coordinator's, and
-//! the two are a quorum, nobody else is asked about the slot.
+//! the two meet the level, nobody else is asked about the slot.
 //!
 //! A confirmation repairs nothing and asks nobody twice. What it cannot confirm is left to an ordinary
 //! read, which then asks a replica that was late last. That is the hedged read.
@@ -29,13 +30,15 @@ use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::verdict::Verdict;
 use crate::shard::in_flight::waiting::Waiting;
 use crate::shard::replies::Head;
-use crate::wire::{BatchedCommand, BatchedMessage, Clocks, Confirm, Decline, Level, PeerMessage};
+use crate::wire::{
+    BatchedCommand, BatchedMessage, Clocks, Confirm, Decline, Level, Options, PeerMessage,
+};
 
 /// What a confirmation is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::shard) enum Reason {
-    /// Commands of clients, of which this many are in flight in all.
-    Commands { in_flight: usize },
+    /// Commands of clients with this read level and these options. `in_flight` counts those of all levels.
+    Commands { level: Level, options: Options, in_flight: usize },
     /// The removal of expired values.
     Expiry,
     /// Sweeps, for which all replicas are asked, and answer after their fsync.
@@ -78,8 +81,15 @@ impl Confirmation {
     #[inline]
     fn add(&mut self, core: &Core, slot: Slot) -> bool {
         let Some(others) = core.replicas.others(slot) else { return false };
-        let level = if self.reason == Reason::Sweeps { Level::All } else { Level::Quorum };
-        let needed = level.needed(others.copies()) - 1;
+        let (level, options) = match self.reason {
+            Reason::Commands { level, options, .. } => (level, options),
+            Reason::Expiry => (Level::Quorum, Options::NONE),
+            Reason::Sweeps => (Level::All, Options::NONE),
+        };
+        let others = others.in_scope(options);
+        let Some(needed) = others.needed_for(level, Options::NONE) else { return false };
+        // This replica is one of them.
+        let needed = needed - 1;
         // The confirmation waits for the replicas that it asks anyway, so they come first.
         let mut chosen = 0;
         for question in &mut self.questions {
@@ -168,7 +178,9 @@ impl Confirmations {
         }
         let patience = core.config.timeout_default / core.config.hedge_divisor;
         let wait = match reason {
-            Reason::Commands { in_flight } => {
+            // A request would have no other replica to turn to.
+            Reason::Commands { level: Level::All, options, .. } if !options.available => patience,
+            Reason::Commands { in_flight, .. } => {
                 let delay = core.pacer.hedge_delay(in_flight, patience);
                 patience.min(delay * core.config.timeout_factor)
             }
@@ -270,9 +282,13 @@ pub(in crate::shard) fn is_confirmed_by_sender(
 ) -> bool {
     let Some(fingerprint) = command.fingerprint else { return false };
     let slot = command.token.slot();
-    let is_quorum = |it: &OtherReplicas| it.counts(from) && Level::Quorum.needed(it.copies()) <= 2;
+    let options = command.terms.options();
+    let are_enough = |it: &OtherReplicas| {
+        it.in_scope(options).counts(from)
+            && it.needed_for(command.terms.read, options).is_some_and(|needed| needed <= 2)
+    };
     epoch == core.epoch()
-        && core.replicas.others(slot).is_some_and(is_quorum)
+        && core.replicas.others(slot).is_some_and(are_enough)
         && (fingerprint == core.store.clock_fingerprint(slot) || !holds(Rule::SenderHasNoMore))
 }
 

@@ -1,4 +1,4 @@
-//! The outcome of a confirmation: the slots in which the local copy has all that a quorum had.
+//! The outcome of a confirmation: the slots in which the local copy has all that the asked replicas had.
 //!
 //! Not here: asking the replicas (`confirm`).
 

@@ -73,6 +73,7 @@ impl Core {
                     Response::PutReply(it) => (it.owners.saturating_add(it.fallbacks), it.needed),
                     _ => (0, 1),
                 };
+                self.metrics.short_writes += u64::from(spec.is_short);
                 let is_met = spec.outcome == RequestOutcome::Ok;
                 let end = WriteEnd { is_met, has_written: spec.wrote, confirmed, needed };
                 self.ready.push_back(Ready::BatchedWriteEnded(id, end));

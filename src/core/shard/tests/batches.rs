@@ -8,8 +8,8 @@ use super::commands::{describe, parse};
 use crate::key::{DEFAULT_BUCKET, Key};
 use crate::ring::Token;
 use crate::wire::{
-    BatchedCommand, Command, CommandBatch, CommandBatchBuilder, CommandRunner, Commands,
-    ConfirmedReplica, KeyAccess, Level,
+    BatchTerms, BatchedCommand, Command, CommandBatch, CommandBatchBuilder, CommandRunner,
+    Commands, ConfirmedReplica, KeyAccess, Level,
 };
 
 /// Parses a body such as `j sadd a`.
@@ -19,12 +19,15 @@ fn key_and_command(body: &str) -> Result<(Key, Command), Box<dyn Error>> {
 }
 
 /// The batch with these bodies.
-pub(super) fn batch_of(bodies: &[String]) -> Result<CommandBatch, Box<dyn Error>> {
+pub(super) fn batch_of<'a>(
+    bodies: impl Iterator<Item = &'a String>,
+    terms: BatchTerms,
+) -> Result<CommandBatch, Box<dyn Error>> {
     let mut batch = CommandBatchBuilder::default();
     for body in bodies {
         let (key, command) = key_and_command(body)?;
         let access = if command.writes() { KeyAccess::Update } else { KeyAccess::Read };
-        batch.push(Token::of(&key), access, |out| out.extend_from_slice(body.as_bytes()));
+        batch.push(Token::of(&key), access, terms, |out| out.extend_from_slice(body.as_bytes()));
     }
     Ok(batch.finish())
 }

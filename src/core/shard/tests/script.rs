@@ -19,6 +19,7 @@
 //!                                  all of these take [local] [available] [timeout=MS]
 //!                                  a key such as "tagged:b/k" is in that bucket
 //! batch n1 "k incr 5" "j get" …    sends commands for these keys in one batch, to a node with one shard
+//!                                  it takes [level=L] [read=L] [local] [available]
 //!
 //! cut n1 n2 · mend                 loses messages in one direction; ends that
 //! hold n1 n2 · hold kind=Page      holds messages back
@@ -81,8 +82,8 @@ use crate::shard::{BatchOrigin, Event};
 use crate::storage::{DiskCall, Options, Store};
 use crate::types::{Subkey, VersionName};
 use crate::wire::{
-    Action, Answer, Basis, Commands, Conditions, Frame, Get, Level, Operation, Put, Question,
-    Renew, Request, Response, Ttl, Write,
+    Action, Answer, Basis, BatchTerms, Commands, Conditions, Frame, Get, Level, Operation, Put,
+    Question, Renew, Request, Response, Ttl, Write,
 };
 
 #[derive(Default)]
@@ -636,7 +637,15 @@ impl goldenscript::Runner for ScriptRunner {
             }
             "batch" => {
                 let node = args.node(0)?;
-                let batch = batches::batch_of(&args.plain[1..])?;
+                let write = args.level()?;
+                let terms = BatchTerms {
+                    read: args.named.get("read").map_or(Ok(write), |it| it.parse())?,
+                    write,
+                    local: args.has("local"),
+                    available: args.has("available"),
+                };
+                let bodies = args.plain.iter().filter(|it| it.contains(' '));
+                let batch = batches::batch_of(bodies, terms)?;
                 let origin = BatchOrigin { driver: 0, batch: 0 };
                 self.cluster().step(node, 0, Event::Commands(origin, batch));
             }

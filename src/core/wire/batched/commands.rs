@@ -4,13 +4,15 @@
 //! | field of each command | form |
 //! |---|---|
 //! | the token of its key | u64 |
-//! | its [`KeyAccess`], plus 128 if a fingerprint follows | u8 |
+//! | its [`KeyAccess`], plus 64 if terms follow, plus 128 if a fingerprint does | u8 |
+//! | its [`BatchTerms`] | 5 bytes, or nothing |
 //! | the fingerprint of its slot's clock at the sender | u64, or nothing |
 //! | the length of its body | u16 |
 //! | its body, which only its front understands | bytes |
 
 use bytes::Bytes;
 
+use super::BatchTerms;
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::ring::Token;
 
@@ -22,9 +24,11 @@ const COMMANDS_MAX: u16 = 1024;
 const FULL_BYTES: usize = 128 << 10;
 /// The initial capacity of a batch. It is small, because many batches have one command.
 const INITIAL_BYTES: usize = 512;
+const HAS_TERMS: u8 = 64;
 const HAS_FINGERPRINT: u8 = 128;
 
-/// What a command does with its key, which decides where and when it runs.
+/// What a command does with its key, which decides where and when it runs. Any replica runs a write at
+/// the level one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyAccess {
     /// It only reads. Any replica runs it, once its copy is confirmed.
@@ -50,6 +54,8 @@ pub struct BatchedCommand<'a> {
     pub token: Token,
     /// What it does with that key.
     pub access: KeyAccess,
+    /// Its levels and options.
+    pub terms: BatchTerms,
     /// The fingerprint of its slot's clock at a replica that has forwarded it.
     pub fingerprint: Option<u64>,
     /// The command, and the settings of its connection.
@@ -69,15 +75,16 @@ pub struct CommandBatch {
 fn read_command<'a>(reader: &mut Reader<'a>, offset: u32) -> Result<BatchedCommand<'a>, Malformed> {
     let token = Token(reader.u64_le()?);
     let flags = reader.byte()?;
-    let access = match flags & !HAS_FINGERPRINT {
+    let access = match flags & !(HAS_TERMS | HAS_FINGERPRINT) {
         0 => KeyAccess::Read,
         1 => KeyAccess::Update,
         2 => KeyAccess::Overwrite,
         _ => return Err(Malformed("a command with an unknown access to its key")),
     };
+    let terms = if flags & HAS_TERMS != 0 { BatchTerms::take(reader)? } else { BatchTerms::QUORUM };
     let fingerprint = if flags & HAS_FINGERPRINT != 0 { Some(reader.u64_le()?) } else { None };
     let len = reader.u16_le()?;
-    Ok(BatchedCommand { token, access, fingerprint, body: reader.take(len.into())?, offset })
+    Ok(BatchedCommand { token, access, terms, fingerprint, body: reader.take(len.into())?, offset })
 }
 
 impl CommandBatch {
@@ -143,9 +150,10 @@ impl CommandBatchBuilder {
         &mut self,
         token: Token,
         access: KeyAccess,
+        terms: BatchTerms,
         put_body: impl FnOnce(&mut Vec<u8>),
     ) -> u32 {
-        self.push_fields(token, access, None, put_body)
+        self.push_fields(token, access, terms, None, put_body)
     }
 
     /// Adds a command of another batch, with this [fingerprint](BatchedCommand::fingerprint).
@@ -155,7 +163,7 @@ impl CommandBatchBuilder {
     #[inline]
     pub fn push_forwarded(&mut self, command: &BatchedCommand<'_>, fingerprint: Option<u64>) {
         let put_body = |out: &mut Vec<u8>| out.extend_from_slice(command.body);
-        self.push_fields(command.token, command.access, fingerprint, put_body);
+        self.push_fields(command.token, command.access, command.terms, fingerprint, put_body);
     }
 
     #[inline]
@@ -163,6 +171,7 @@ impl CommandBatchBuilder {
         &mut self,
         token: Token,
         access: KeyAccess,
+        terms: BatchTerms,
         fingerprint: Option<u64>,
         put_body: impl FnOnce(&mut Vec<u8>),
     ) -> u32 {
@@ -170,14 +179,17 @@ impl CommandBatchBuilder {
         let offset = self.bytes.len();
         self.bytes.reserve(INITIAL_BYTES);
         self.bytes.put_u64_le(token.0);
-        match fingerprint {
-            None => self.bytes.extend_from_slice(&[access as u8, 0, 0]),
-            Some(fingerprint) => {
-                self.bytes.put_byte(access as u8 | HAS_FINGERPRINT);
-                self.bytes.put_u64_le(fingerprint);
-                self.bytes.put_u16_le(0);
-            }
+        let flags_at = self.bytes.len();
+        self.bytes.put_byte(access as u8);
+        if terms != BatchTerms::QUORUM {
+            self.bytes[flags_at] |= HAS_TERMS;
+            terms.put(&mut self.bytes);
         }
+        if let Some(fingerprint) = fingerprint {
+            self.bytes[flags_at] |= HAS_FINGERPRINT;
+            self.bytes.put_u64_le(fingerprint);
+        }
+        self.bytes.put_u16_le(0);
         let start = self.bytes.len();
         put_body(&mut self.bytes);
         let len = u16::try_from(self.bytes.len() - start).expect("only short commands are batched");

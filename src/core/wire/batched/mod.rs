@@ -11,6 +11,7 @@
 mod commands;
 mod replies;
 mod runner;
+mod terms;
 
 use super::{Clocks, Kind};
 use crate::ring::Slot;
@@ -20,6 +21,7 @@ pub use commands::{
 };
 pub use replies::{BatchedReply, REPLY_BYTES_MAX, ReplyBatch, ReplyBatchBuilder};
 pub use runner::{CommandRunner, ConfirmedReplica, PlainKey};
+pub use terms::BatchTerms;
 
 /// A message between two shards about batched commands.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use crate::wire::{CommandResult, Commands, Write};
 pub trait CommandRunner: Send {
     /// Runs a command on `replica`, and appends its reply to `reply`. Returns `false` to decline it.
     ///
-    /// If the command has written, the shard holds the reply back until a quorum has the write.
+    /// If the command has written, the shard holds the reply back until the write has met its level.
     fn run(
         &mut self,
         command: BatchedCommand<'_>,
@@ -31,7 +31,7 @@ pub enum PlainKey<'a> {
     Typed,
 }
 
-/// A replica that has all writes which were acknowledged at a quorum before a command arrived. It
+/// A replica that has all writes which a read at a command's level would have found. It
 /// serves only the key of that command, and only as its [`KeyAccess`](super::KeyAccess) allows.
 ///
 /// The methods leave all unusual cases to requests. They have had no effect then, and the runner
@@ -46,7 +46,7 @@ pub trait ConfirmedReplica {
     /// Reads the key with these [`Key::as_bytes`].
     fn get(&mut self, key: &[u8]) -> Option<PlainKey<'_>>;
 
-    /// Runs commands, and appends their results. What they write is replicated at the level quorum,
+    /// Runs commands, and appends their results. What they write is replicated at the command's level,
     /// strictly or not. Returns whether they have written, or `None` if they have not run.
     fn run(
         &mut self,
@@ -56,6 +56,6 @@ pub trait ConfirmedReplica {
         results: &mut Vec<CommandResult>,
     ) -> Option<bool>;
 
-    /// Begins an overwrite at the level quorum. Returns whether it has.
+    /// Begins an overwrite at the command's level, whichever it names itself. Returns whether it has.
     fn overwrite(&mut self, write: Write) -> bool;
 }

@@ -3,8 +3,8 @@
 use ringdove::causality::{Actor, Dot, DotSet};
 use ringdove::ring::{Slot, Token};
 use ringdove::wire::{
-    BatchedMessage, BatchedReply, Clocks, CommandBatchBuilder, Confirm, KeyAccess, Payload,
-    ReplyBatchBuilder,
+    BatchTerms, BatchedMessage, BatchedReply, Clocks, CommandBatchBuilder, Confirm, KeyAccess,
+    Payload, ReplyBatchBuilder,
 };
 
 use super::{Sample, framed};
@@ -36,7 +36,9 @@ pub(super) fn confirmed() -> Sample {
 pub(super) fn commands() -> Sample {
     let mut batch = CommandBatchBuilder::default();
     let body = b"\x01\x04cart\x03ann*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n";
-    batch.push(Token(0x0123_4567_89ab_cdef), KeyAccess::Update, |out| out.extend_from_slice(body));
+    batch.push(Token(0x0123_4567_89ab_cdef), KeyAccess::Update, BatchTerms::QUORUM, |out| {
+        out.extend_from_slice(body)
+    });
     let received = std::mem::take(&mut batch).finish();
     batch.push_forwarded(&received.at(0), Some(0x0102_0304_0506_0708));
     let fields = [

@@ -21,12 +21,11 @@ impl<'a> RedisCommand<'a> {
     /// The command with the meaning of a request, if there is one.
     pub(super) fn of(request: &'a Request) -> Option<Self> {
         let keyed = request.keyed()?;
-        if keyed.level != Level::Quorum
-            || keyed.options.with_routed(false) != Options::NONE
-            || keyed.key.is_serial()
-        {
+        if keyed.key.is_serial() || keyed.options.no_default_ttl {
             return None;
         }
+        let has_default_terms =
+            keyed.level == Level::Quorum && keyed.options.with_routed(false) == Options::NONE;
         let sent = |words: Words, writer, is_strict| {
             let mut arguments = vec![words.name.as_bytes(), keyed.key.key()];
             arguments.extend(words.after_key.iter().map(Vec::as_slice));
@@ -41,14 +40,14 @@ impl<'a> RedisCommand<'a> {
             Request::Put(write) if write.put.basis != Basis::Overwrite || write.put.again => None,
             Request::Put(write) => match set(write) {
                 Some(words) => Some(sent(words, &write.put.writer, write.put.strict)),
-                None => (!write.put.strict).then_some(RedisCommand::BareDelete(keyed.key)),
+                None => (has_default_terms && !write.put.strict)
+                    .then_some(RedisCommand::BareDelete(keyed.key)),
             },
             Request::Operation(operation) => {
                 let commands = commands_of(request)?;
                 let is_plain = !commands.is_serial && !commands.is_transaction;
                 let words = words_of(commands.commands.last()?)?;
-                (is_plain && commands.read == Level::Quorum)
-                    .then(|| sent(words, &commands.writer, operation.strict))
+                is_plain.then(|| sent(words, &commands.writer, operation.strict))
             }
             Request::Question(_) | Request::Cluster(_) => None,
         }

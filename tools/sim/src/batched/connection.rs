@@ -5,11 +5,11 @@
 use ringdove::resp::{Batchable, Chunks, Session, Settings, SourceReply, put_batched_delete};
 use ringdove::ring::View;
 use ringdove::wire::{
-    BatchedCommand, BatchedReply, CommandBatchBuilder, Frame, KeyAccess, Level, Request, Response,
-    encode,
+    BatchTerms, BatchedCommand, BatchedReply, CommandBatchBuilder, Frame, KeyAccess, Request,
+    Response, encode,
 };
 
-use super::commands::RedisCommand;
+use super::commands::{RedisCommand, commands_of};
 use super::{replies, split};
 
 /// A connection whose command is in a batch.
@@ -18,6 +18,7 @@ pub(crate) struct Connection {
     /// The request that the command stands for.
     pub(crate) request: Frame<Request>,
     access: KeyAccess,
+    terms: BatchTerms,
     body: Vec<u8>,
     /// A bare delete has no session.
     pending: Option<Pending>,
@@ -35,8 +36,13 @@ impl Connection {
     pub(crate) fn begin(request: &Frame<Request>, view: &View, now_ms: u64) -> Option<Self> {
         let command = RedisCommand::of(&request.message)?;
         let mut settings = Settings::new(request.request, 0);
-        settings.read = Some(Level::Quorum);
-        settings.write.level = Some(Level::Quorum);
+        let keyed = request.message.keyed()?;
+        if !keyed.options.by_policy {
+            settings.read = Some(commands_of(&request.message).map_or(keyed.level, |it| it.read));
+            settings.write.level = Some(keyed.level);
+        }
+        settings.write.local = keyed.options.local;
+        settings.write.available = keyed.options.available;
         if let RedisCommand::Sent { writer, is_strict, .. } = command {
             settings.name = writer.to_owned();
             settings.write.strict = is_strict;
@@ -51,21 +57,33 @@ impl Connection {
         match command {
             RedisCommand::BareDelete(key) => {
                 put_batched_delete(key, &mut body);
-                Some(Connection { request, access: KeyAccess::Overwrite, body, pending: None })
+                Some(Connection {
+                    request,
+                    access: KeyAccess::Overwrite,
+                    terms: BatchTerms::QUORUM,
+                    body,
+                    pending: None,
+                })
             }
             RedisCommand::Sent { bytes, .. } => {
                 let command = Batchable::of(&bytes)?;
                 let number = session.begin_batched(&command, now_ms)?;
                 session.put_batched(&command, &mut body);
+                let terms = session.batch_terms(&command);
                 let pending = Some(Pending { session, number });
-                Some(Connection { request, access: command.access, body, pending })
+                Some(Connection { request, access: command.access, terms, body, pending })
             }
         }
     }
 
+    /// The levels and options that the session has given to the command.
+    pub(crate) fn terms(&self) -> BatchTerms {
+        self.terms
+    }
+
     /// Adds the command to a batch.
     pub(crate) fn add_to(&self, batch: &mut CommandBatchBuilder) {
-        batch.push(self.request.token, self.access, |out| {
+        batch.push(self.request.token, self.access, self.terms, |out| {
             encode(&self.request, out).expect("it has come in a frame");
             out.extend_from_slice(&self.body);
         });
@@ -81,6 +99,7 @@ impl Connection {
         let command = BatchedCommand {
             token: self.request.token,
             access: self.access,
+            terms: self.terms,
             fingerprint: None,
             body: &self.body,
             offset: 0,

@@ -41,15 +41,27 @@ impl CommandRunner for ObservedRunner {
         let (frame, body) = split::<Request>(command.body);
         let Frame { slot, request, token, message, .. } = frame;
         let reads = read_before(&message, replica).unwrap_or_default();
-        let mut tap =
-            Tap { replica, request: &message, value: None, other_type: None, has_written: false };
+        let mut tap = Tap {
+            replica,
+            request: &message,
+            value: None,
+            other_type: None,
+            has_written: false,
+            is_strict: false,
+        };
         let mut redis_reply = Vec::new();
         if !self.0.run(BatchedCommand { body, ..command }, &mut tap, &mut redis_reply) {
             return false;
         }
-        let ring = &tap.replica.view().ring;
+        let view = tap.replica.view();
+        let ring = &view.ring;
         let copies = ring.replica_set(slot).len();
-        let needed = Level::Quorum.needed(copies) as u8;
+        let terms = command.terms;
+        let counted = ring.replica_set(slot).iter().filter(|it| !terms.local || view.is_near(**it));
+        let level = if command.access.writes() { terms.write } else { terms.read };
+        let needed = level.needed(counted.count()) as u8;
+        // A Redis reply does not say whether an available write has met its level.
+        let may_be_short = terms.available && command.access.writes();
         let observed = match (&message, tap.other_type) {
             (Request::Get(_), Some(data_type)) => {
                 let error = CommandResult::Error(CommandError::WrongType(data_type));
@@ -63,22 +75,25 @@ impl CommandRunner for ObservedRunner {
                 omitted: 0,
                 source: Source::Owners,
             }),
-            (Request::Put(write), _) => {
+            (Request::Put(_), _) => {
                 // A batched reply does not say who has the write, and a sloppy one may rest on hints.
-                let may_use_hints = ring.members.len() > copies && !write.put.strict;
-                let fallbacks = if may_use_hints { needed } else { 0 };
+                let may_use_hints = ring.members.len() > copies && !tap.is_strict;
+                let confirmed = if may_be_short { 0 } else { needed };
+                let fallbacks = if may_use_hints { confirmed } else { 0 };
                 Response::PutReply(PutReply {
                     outcome: Outcome::Ok,
                     dot: None,
                     context: Bytes::new(),
-                    owners: needed - fallbacks,
+                    owners: confirmed - fallbacks,
                     fallbacks,
                     needed,
                     siblings: 0,
                 })
             }
             (Request::Operation(_) | Request::Question(_) | Request::Cluster(_), _) => {
-                Response::Results(Results::new(reads, tap.has_written))
+                let mut results = Results::new(reads, tap.has_written);
+                results.is_short = may_be_short;
+                Response::Results(results)
             }
         };
         let observed = Frame { slot, epoch: ring.epoch, request, token, message: observed };
@@ -110,6 +125,8 @@ struct Tap<'a> {
     /// The type that a command has met instead of its own.
     other_type: Option<DataType>,
     has_written: bool,
+    /// Whether an overwrite was strict, by its connection or its bucket's policy.
+    is_strict: bool,
 }
 
 impl ConfirmedReplica for Tap<'_> {
@@ -151,6 +168,7 @@ impl ConfirmedReplica for Tap<'_> {
         {
             write.put.operation = asked.put.operation;
         }
+        self.is_strict = write.put.strict;
         self.replica.overwrite(write)
     }
 }

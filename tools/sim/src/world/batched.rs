@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use ringdove::ring::Epoch;
 use ringdove::shard::{BatchOrigin, Event, Origin};
 use ringdove::wire::{
-    BatchedReply, CommandBatchBuilder, Frame, Outcome, PutReply, ReplyBatch, Request, Response,
+    BatchTerms, BatchedReply, CommandBatchBuilder, Frame, Level, Outcome, PutReply, ReplyBatch,
+    Request, Response,
 };
 
 use crate::batched::Connection;
@@ -111,6 +112,11 @@ impl World {
                 BatchedReply::Done(bytes) => {
                     sent.served += 1;
                     counts.batched += 1;
+                    let BatchTerms { read, write, local, available } = connection.terms();
+                    counts.batched_at_one += u64::from([read, write].contains(&Level::One));
+                    counts.batched_at_all += u64::from([read, write].contains(&Level::All));
+                    counts.batched_local += u64::from(local);
+                    counts.batched_available += u64::from(available);
                     counts.shared_batches += u64::from(sent.served == 2);
                     let history = &mut self.cluster.history;
                     if let Request::Put(write) = &connection.request.message

@@ -7,7 +7,7 @@ use crate::shard::core::replica_table::OtherReplicas;
 use crate::shard::in_flight::send_buffer::To;
 use crate::shard::put::{Plan, Puts};
 use crate::shard::replies::ReplyTo;
-use crate::wire::{Header, Kind, Level, Options, Put, Write, WriteBatch};
+use crate::wire::{BatchedCommand, Header, Kind, Level, Options, Put, Write, WriteBatch};
 
 /// The terms of a batch that qualifies for the fast path.
 #[derive(Debug, Clone, Copy)]
@@ -22,17 +22,18 @@ pub(in crate::shard) struct FastBatch {
 }
 
 impl FastBatch {
-    /// The terms for the level quorum, if enough replicas are up and no hint is needed.
+    /// The terms of a batched command, if enough replicas are up and no hint is needed.
     #[inline]
-    pub(in crate::shard) fn at_quorum(
+    pub(in crate::shard) fn of_command(
         core: &Core,
-        token: Token,
+        &BatchedCommand { token, terms, .. }: &BatchedCommand<'_>,
         strict: bool,
         timeout_ms: u32,
     ) -> Option<Self> {
         let others = *core.replicas.others(token.slot())?;
-        let (level, options) = (Level::Quorum, Options::NONE);
-        let needed = level.needed(others.copies());
+        let level = terms.write;
+        let options = terms.options();
+        let needed = others.needed_for(level, options)?;
         FastBatch { token, level, strict, options, timeout_ms, needed, others }.checked()
     }
 

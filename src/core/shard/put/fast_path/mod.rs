@@ -23,7 +23,7 @@ use crate::shard::in_flight::send_buffer::To;
 use crate::shard::replies::ReplyTo;
 use crate::storage::FoundKey;
 use crate::wire::{
-    self, FLAG_OVERWRITES, Header, Kind, Level, Options, PutRef, RelayRef, StoreRef,
+    self, BatchTerms, FLAG_OVERWRITES, Header, Kind, Level, Options, PutRef, RelayRef, StoreRef,
 };
 
 pub(in crate::shard) use batch::FastBatch;
@@ -81,6 +81,7 @@ pub(in crate::shard) struct FastDelete<'a> {
     /// The [`Key::as_bytes`](crate::key::Key::as_bytes) of its key.
     pub(in crate::shard) key: &'a [u8],
     pub(in crate::shard) value: Dot,
+    pub(in crate::shard) terms: BatchTerms,
     pub(in crate::shard) strict: bool,
     pub(in crate::shard) timeout_ms: u32,
 }
@@ -255,16 +256,16 @@ impl Puts {
         plan.is_some()
     }
 
-    /// Deletes the only value of a key at quorum. Other values stay, wherever they are. Returns
+    /// Deletes the only value of a key. Other values stay, wherever they are. Returns
     /// `false`, and changes nothing, if that needs the slow path.
     pub(in crate::shard) fn delete_fast(
         &mut self,
         core: &mut Core,
         reply_to: ReplyTo,
-        FastDelete { token, key, value, strict, timeout_ms }: FastDelete<'_>,
+        FastDelete { token, key, value, terms, strict, timeout_ms }: FastDelete<'_>,
     ) -> bool {
         let delete = PutRef {
-            level: Level::Quorum,
+            level: terms.write,
             strict,
             timeout_ms,
             operation: 0,
@@ -277,7 +278,7 @@ impl Puts {
         let mut seen = std::mem::take(&mut core.scratch);
         seen.clear();
         // The context is the local clock, as for an overwrite, but no replica is asked for more.
-        let plan = plan(core, token, Options::NONE, &delete, &mut seen)
+        let plan = plan(core, token, terms.options(), &delete, &mut seen)
             .filter(|plan| plan.found.value.is_some_and(|(dot, _)| dot == value))
             .map(|plan| Plan { overwrites: false, ..plan });
         if let Some(plan) = &plan {
