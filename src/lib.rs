@@ -12,6 +12,9 @@
 //! ringdove = { git = "URL", default-features = false, features = ["rt-async-std"] }
 //! ```
 //!
+//! A program that only talks to a cluster should depend on `ringdove-client` instead. That crate is the
+//! module [`client`], and builds without the database.
+//!
 //! # A node in your program, and a client
 //!
 //! ```
@@ -113,7 +116,7 @@
 //! `control`, `fields`, `resp`, `ring`, `rules`, `shard`, `storage`, `types` and `wire` are
 //! internal and hidden from this documentation. Their released paths keep resolving, but the fields
 //! and signatures behind those paths may change. [`docs::architecture`] describes them, and the
-//! crate `ringdove-core` has their reference.
+//! crates `ringdove-protocol` and `ringdove-core` have their reference.
 
 // Files that tests in other crates include, too, name this crate as they do.
 #[cfg(test)]
@@ -141,13 +144,13 @@ pub use ringdove_core::{
 use ringdove_core::{pack, shell};
 
 // I/O.
-mod dial;
-pub mod rt;
-pub mod security;
-#[cfg_attr(not(feature = "cli"), allow(dead_code, unused_imports, reason = "used by the command"))]
-mod text;
-
-pub mod client;
+#[doc(inline)]
+pub use ringdove_client as client;
+#[cfg(feature = "http")]
+use ringdove_io::dial;
+use ringdove_io::text;
+#[doc(inline)]
+pub use ringdove_io::{rt, security};
 
 // What people and HTTP clients read.
 #[cfg(any(feature = "cli", feature = "http"))]

@@ -3,8 +3,10 @@
 use bytes::Bytes;
 
 use super::invalid::InvalidRequest;
-use crate::key::VALUE_BYTES_MAX;
-use crate::wire::{Action, BadWriter, Level, Operation, Request, Requirement, Welcome, Write};
+use ringdove_protocol::key::VALUE_BYTES_MAX;
+use ringdove_protocol::wire::{
+    Action, BadWriter, Level, Operation, Request, Requirement, Welcome, Write,
+};
 
 /// Refuses a request that no node would accept.
 pub(super) fn check_request(request: &Request) -> Result<(), InvalidRequest> {
@@ -23,8 +25,6 @@ fn check_operation(operation: &Operation) -> Result<(), InvalidRequest> {
         }
         Action::Commands(commands) => commands.check_limits().map_err(InvalidRequest::BeyondLimit),
         Action::Renew(_) | Action::Watch(_) => Ok(()),
-        // `Action` is defined in another crate, and is not exhaustive.
-        _ => Ok(()),
     }?;
     operation.check().map_err(|_| InvalidRequest::LevelZero)
 }

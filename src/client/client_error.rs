@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use super::error::{DialFailure, NotStable, RequestError, Unknown};
 use super::invalid::InvalidRequest;
-use crate::wire::{Failure, FailureCode, legacy};
+use ringdove_protocol::wire::{Failure, FailureCode, legacy};
 
 /// Why a request did not succeed. [`RequestError`] has the same variants, with typed reasons in
 /// place of English.

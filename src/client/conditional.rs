@@ -12,8 +12,8 @@ use bytes::Bytes;
 use super::request::Boxed;
 use super::serial::{Serial, refuse_option, unfit_option, unfitting};
 use super::{ClientError, InvalidRequest, PutRequest, RequestError};
-use crate::causality::Dot;
-use crate::wire::{Basis, Command, CommandResult, Condition, Expiry, Version};
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::wire::{Basis, Command, CommandResult, Condition, Expiry, Version};
 
 impl<'a, E: From<RequestError>> PutRequest<'a, E> {
     /// Writes only if the key does not exist, as any type.
@@ -59,7 +59,7 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
 /// | any other error | nothing was written |
 ///
 /// ```no_run
-/// # use ringdove::client::{Client, Key, RequestError};
+/// # use ringdove_client::{Client, Key, RequestError};
 /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
 /// // Compare and swap: append to the value, without losing a concurrent change.
 /// loop {

@@ -29,10 +29,12 @@ use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use super::dial::DialedConnection;
 use super::heartbeat::{Heartbeat, Step};
 use super::permits::{Permit, Permits};
-use crate::ring::{Epoch, Token};
 use crate::rt::{self, TcpStream};
-use crate::security::{ReadingHalf, WritingHalf};
-use crate::wire::{self, Frame, HEARTBEAT_ID, Question, Request, Response, Welcome, WireError};
+use ringdove_io::security::{ReadingHalf, WritingHalf};
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{
+    self, Frame, HEARTBEAT_ID, Question, Request, Response, Welcome, WireError,
+};
 
 /// The limit of requests in flight on one connection. A node serves no more than this per
 /// connection.

@@ -8,11 +8,11 @@ use bytes::BytesMut;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 
 use super::staggered::Staggered;
-use crate::dial::{DialDeadline, DialError, DialStep};
-use crate::ring::ClusterId;
 use crate::rt;
-use crate::security::{Credentials, Stream};
-use crate::wire::{self, Credential, Greeting, Hello, Refusal, Welcome};
+use ringdove_io::dial::{DialDeadline, DialError, DialStep};
+use ringdove_io::security::{Credentials, Stream};
+use ringdove_protocol::ring::ClusterId;
+use ringdove_protocol::wire::{self, Greeting, Hello, Refusal, Welcome};
 
 /// The longest greeting that is accepted. Real ones have a few hundred bytes.
 const GREETING_BYTES_MAX: usize = 64 * 1024;
@@ -96,7 +96,6 @@ async fn dial_address(
 ) -> Result<DialedConnection, DialError> {
     let (stream, token) = deadline.connect(addr, identity.credentials.as_ref()).await?;
     rt::end_when_gone(stream.socket()).map_err(|error| DialError::of(DialStep::Tcp, error))?;
-    let token = token.map(|token| Credential(token.to_text().to_string()));
     let hello = Hello { token, ..identity.hello.clone() };
     let ended = rt::timeout(deadline.left(), handshake(stream, &hello)).await;
     let opened = ended.unwrap_or_else(|_| Err(deadline.missed(DialStep::Hello)))?;

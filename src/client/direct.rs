@@ -12,7 +12,7 @@ use super::checks::check_protocol;
 use super::connection::{NoReply, SentRequest};
 use super::pool::Route;
 use super::retry_policy::{RetryPolicy, cap_timeout, within};
-use crate::wire::{FailureCode, Frame, Request, Response, SideEffect};
+use ringdove_protocol::wire::{FailureCode, Frame, Request, Response, SideEffect};
 
 /// Sends a request to the replica of its route. `None` if nothing was sent.
 pub(super) async fn send(

@@ -7,7 +7,7 @@
 //! Invariants: this module is pure, and a member keeps its index for as long as it is chosen. Not
 //! here: asking for the members (`pool::members`), and the order of dialling (`failover`).
 
-use crate::wire::MemberInfo;
+use ringdove_protocol::wire::MemberInfo;
 
 /// The most members that a client keeps besides its endpoints.
 pub(super) const MEMBERS_MAX: usize = 4;

@@ -11,7 +11,7 @@ use thiserror::Error;
 use super::dial::OTHER_CLUSTER;
 use super::invalid::InvalidRequest;
 use super::response::PutResponse;
-use crate::wire::{CommandError, FailureReason, HistoryError, legacy};
+use ringdove_protocol::wire::{CommandError, FailureReason, HistoryError, legacy};
 
 /// Words in the refusal of a node whose native front is off. The refusal has the same code as one
 /// of credentials.
@@ -124,7 +124,8 @@ impl RequestError {
     }
 
     /// Whether all endpoints now lead to other clusters than this client's.
-    pub(crate) fn is_other_cluster(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_other_cluster(&self) -> bool {
         matches!(self, Self::Unreachable { tried } if !tried.is_empty() && tried.iter().all(|it| it.why.contains(OTHER_CLUSTER)))
     }
 

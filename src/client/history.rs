@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::types::Terms;
 use super::{Client, ClientError, InvalidRequest, RequestError};
-use crate::key::Key;
 use crate::rt;
-use crate::wire::{
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{
     Ancestry, ClusterAnswer, ClusterRequest, Command, CommandError, CommandResult, HistoryCommand,
     HistoryError, HistoryResult, Level, PastMember, Request, Response, Reverted, ShownValue,
     VersionPage, VersionPlace,
@@ -40,7 +40,8 @@ impl<E: From<RequestError>> Client<E> {
             Ok(_) => Err(unfitting().into()),
             Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) => {
                 let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-                Ok((now.as_millis() as u64).saturating_sub(crate::ring::CLOCK_SKEW_MAX_MS))
+                Ok((now.as_millis() as u64)
+                    .saturating_sub(ringdove_protocol::ring::CLOCK_SKEW_MAX_MS))
             }
             Err(error) => Err(error.into()),
         }
@@ -51,7 +52,7 @@ impl<E: From<RequestError>> Client<E> {
 /// [`history_ms`](super::BucketPolicy::history_ms). Times are in milliseconds since 1970.
 ///
 /// ```no_run
-/// # use ringdove::client::{Client, Key, RequestError};
+/// # use ringdove_client::{Client, Key, RequestError};
 /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
 /// let history = client.history(&key);
 /// let page = history.versions(None, 10).await?;
@@ -159,7 +160,8 @@ impl<E: From<RequestError>> History<'_, E> {
 
     /// Runs a revert under a writer's name. By that name a repetition knows the writes of an
     /// earlier attempt, so no other client may use it.
-    pub(crate) async fn revert_as(
+    #[doc(hidden)]
+    pub async fn revert_as(
         &self,
         name: String,
         command: HistoryCommand,

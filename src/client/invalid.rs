@@ -4,8 +4,10 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
-use crate::key::VALUE_BYTES_MAX;
-use crate::wire::{BadTransaction, BadWriter, FailureReason, Kind, NAME_BYTES_MAX, WireError};
+use ringdove_protocol::key::VALUE_BYTES_MAX;
+use ringdove_protocol::wire::{
+    BadTransaction, BadWriter, FailureReason, Kind, NAME_BYTES_MAX, WireError,
+};
 
 /// The longest TTL of a lease.
 pub(super) const LEASE_TTL_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);

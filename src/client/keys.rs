@@ -11,8 +11,8 @@ use futures_lite::{Stream, StreamExt, stream};
 use thiserror::Error;
 
 use super::{Client, InvalidRequest, RequestError};
-use crate::key::{Key, KeyError};
-use crate::wire::{
+use ringdove_protocol::key::{Key, KeyError};
+use ringdove_protocol::wire::{
     Answer, ClusterAnswer, ClusterRequest, KeyBounds, KeyCacheInfo, KeyQuery, Request, Response,
     TypedKey, TypedKeyPage,
 };
@@ -24,7 +24,7 @@ impl<E: From<RequestError>> Client<E> {
     /// them, and [`page`](KeysRequest::page) fetches one page.
     ///
     /// ```no_run
-    /// # use ringdove::client::{Client, RequestError};
+    /// # use ringdove_client::{Client, RequestError};
     /// # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
     /// let mut keys = client.keys("carts").prefix("shop-7:").stream();
     /// while let Some(listed) = keys.next().await {
@@ -75,7 +75,8 @@ impl<E: From<RequestError>> Client<E> {
 impl Client<RequestError> {
     /// Fetches a page as the node sends it, which may lack the keys of its `missing` members.
     /// With bounds it is in byte order.
-    pub(crate) async fn unchecked_key_page(
+    #[doc(hidden)]
+    pub async fn unchecked_key_page(
         &self,
         query: &KeyQuery,
         bounds: Option<&KeyBounds>,
@@ -125,7 +126,7 @@ impl KeysRequest {
     /// Lists only the keys before this one. An empty key sets no bound.
     ///
     /// ```no_run
-    /// # use ringdove::client::{Client, ListError, RequestError};
+    /// # use ringdove_client::{Client, ListError, RequestError};
     /// # async fn example(client: Client<RequestError>) -> Result<(), ListError> {
     /// let march = client.keys("orders").start("2026-03").end("2026-04").page().await?;
     /// # Ok(())
@@ -160,7 +161,7 @@ impl KeysRequest {
     /// Fetches one page. After an error, the same request may be sent again.
     ///
     /// ```no_run
-    /// # use ringdove::client::{Client, ListError, RequestError};
+    /// # use ringdove_client::{Client, ListError, RequestError};
     /// # async fn example(client: Client<RequestError>) -> Result<(), ListError> {
     /// let mut request = client.keys("carts").page_size(100);
     /// loop {

@@ -1,9 +1,9 @@
 //! Listing and changing bucket policies: `client.set_policy(&pattern, policy).await`.
 
 use super::{Client, RequestError};
-use crate::ring::steps::SettingChange;
-use crate::ring::{BucketPattern, BucketPolicy};
-use crate::wire::{Answer, ChangeOutcome, ClusterRequest, Request, Response};
+use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::ring::{BucketPattern, BucketPolicy};
+use ringdove_protocol::wire::{Answer, ChangeOutcome, ClusterRequest, Request, Response};
 
 impl<E: From<RequestError>> Client<E> {
     /// Lists the bucket policies that the connected node knows, sorted by their patterns.
@@ -18,7 +18,7 @@ impl<E: From<RequestError>> Client<E> {
     /// needs the admin role and a majority of the members, and is sent only once.
     ///
     /// ```no_run
-    /// use ringdove::client::{BucketPolicy, Client, RequestError};
+    /// use ringdove_client::{BucketPolicy, Client, RequestError};
     ///
     /// # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
     /// let mut policy = BucketPolicy::default();

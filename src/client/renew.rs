@@ -10,15 +10,17 @@ use bytes::Bytes;
 use super::request::{Boxed, whole_millis};
 use super::retry_policy::millis;
 use super::{Client, ClientError, RequestError, retry_policy};
-use crate::key::Key;
-use crate::wire::{Action, Consistency, Level, Operation, PutReply, Renew, Request, Response};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{
+    Action, Consistency, Level, Operation, PutReply, Renew, Request, Response,
+};
 
 impl<E: From<RequestError>> Client<E> {
     /// Builds a request that gives the values of a key a new TTL. The TTL is counted in whole
     /// milliseconds on the clock of the coordinating node, and must be at least one millisecond.
     ///
     /// ```no_run
-    /// use ringdove::client::{Client, Key, RenewResponse, RequestError};
+    /// use ringdove_client::{Client, Key, RenewResponse, RequestError};
     /// use std::time::Duration;
     ///
     /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
@@ -102,8 +104,8 @@ impl<E: From<RequestError>> RenewRequest<'_, E> {
     }
 
     /// Sets all conditions at once.
-    #[cfg(feature = "cli")]
-    pub(crate) fn conditions(mut self, conditions: crate::wire::Conditions) -> Self {
+    #[doc(hidden)]
+    pub fn conditions(mut self, conditions: ringdove_protocol::wire::Conditions) -> Self {
         self.renew.conditions = conditions;
         self
     }
@@ -150,8 +152,8 @@ impl<E: From<RequestError>> RenewRequest<'_, E> {
     }
 
     /// Sets both levels and the options at once.
-    #[cfg(feature = "cli")]
-    pub(crate) fn consistency(self, read: Option<Level>, write: Consistency) -> Self {
+    #[doc(hidden)]
+    pub fn consistency(self, read: Option<Level>, write: Consistency) -> Self {
         RenewRequest { read, write, ..self }
     }
 
@@ -170,7 +172,8 @@ impl<E: From<RequestError>> RenewRequest<'_, E> {
     }
 
     /// Sends the request. The node's reply also tells whether one that changed nothing was short.
-    pub(crate) async fn reply(mut self) -> Result<PutReply, E> {
+    #[doc(hidden)]
+    pub async fn reply(mut self) -> Result<PutReply, E> {
         self.renew.read = self.read.unwrap_or_default();
         let operation = Operation::new(self.key, Action::Renew(self.renew))
             .with_level(self.write.sent_level(), self.write.strict)
@@ -230,7 +233,8 @@ impl RenewResponse {
 
     /// Interprets a reply whose outcome is known. Without a dot nothing was written, and `siblings`
     /// counts the values that the node found.
-    pub(crate) fn from_reply(reply: &PutReply) -> Self {
+    #[doc(hidden)]
+    pub fn from_reply(reply: &PutReply) -> Self {
         let PutReply { dot, owners: replicas, fallbacks, needed, siblings, .. } = *reply;
         match (dot, siblings) {
             (Some(_), _) => RenewResponse::Renewed { replicas, fallbacks, needed },

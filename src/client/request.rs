@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::retry_policy::millis;
 use super::{Client, ClientError, GetResponse, Pending, PutResponse, RequestError};
-use crate::wire::{
+use ringdove_protocol::wire::{
     Basis, Get, Level, Message, Options, Put, Request, Response, Ttl, Write, legacy,
 };
 
@@ -46,8 +46,8 @@ impl<'a, E: From<RequestError>> GetRequest<'a, E> {
     }
 
     /// Sets the level and the options at once.
-    #[cfg(feature = "cli")]
-    pub(crate) fn consistency(mut self, chosen: crate::wire::Consistency) -> Self {
+    #[doc(hidden)]
+    pub fn consistency(mut self, chosen: ringdove_protocol::wire::Consistency) -> Self {
         (self.get.level, self.options) = (chosen.sent_level(), chosen.options());
         self
     }
@@ -82,7 +82,9 @@ impl<'a, E: From<RequestError>> GetRequest<'a, E> {
         Message::Get(self.get)
     }
 
-    pub(crate) fn into_request(self) -> Request {
+    /// The read as it would be sent.
+    #[doc(hidden)]
+    pub fn into_request(self) -> Request {
         Request::from(self.get).with_options(self.options)
     }
 
@@ -144,8 +146,8 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
     }
 
     /// Sets the level and the options at once.
-    #[cfg(feature = "cli")]
-    pub(crate) fn consistency(mut self, chosen: crate::wire::Consistency) -> Self {
+    #[doc(hidden)]
+    pub fn consistency(mut self, chosen: ringdove_protocol::wire::Consistency) -> Self {
         (self.put.level, self.put.strict) = (chosen.sent_level(), chosen.strict);
         self.options = chosen.options().with_no_default_ttl(self.options.no_default_ttl);
         self
@@ -213,7 +215,8 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
     }
 
     /// Like [`PutRequest::ttl`], for a TTL that may be a deadline.
-    pub(crate) fn with_ttl(mut self, ttl: Ttl) -> Self {
+    #[doc(hidden)]
+    pub fn with_ttl(mut self, ttl: Ttl) -> Self {
         self.ttl = Some(ttl);
         self
     }
@@ -237,7 +240,9 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
         Message::Put(legacy::fold_ttl(self.into_write()))
     }
 
-    pub(crate) fn into_write(self) -> Write {
+    /// The write as it would be sent.
+    #[doc(hidden)]
+    pub fn into_write(self) -> Write {
         Write::from(self.put).with_ttl(self.ttl).with_options(self.options)
     }
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use crate::causality::{Dot, Value};
-use crate::wire::{GetReply, Outcome, PutReply, Source, Version};
+use ringdove_protocol::causality::{Dot, Value};
+use ringdove_protocol::wire::{GetReply, Outcome, PutReply, Source, Version};
 
 /// A value shorter than this is copied out of its frame, so that keeping the value does not keep
 /// the whole receive buffer alive.

@@ -12,8 +12,8 @@ use super::connection::{Deadlines, NoReply};
 use super::error::{RequestError, Unknown};
 use super::response::PutResponse;
 use crate::rt;
-use crate::timeouts::TimeoutFactor;
-use crate::wire::{Answer, Outcome, Request, Response, SideEffect};
+use ringdove_protocol::timeouts::TimeoutFactor;
+use ringdove_protocol::wire::{Answer, Outcome, Request, Response, SideEffect};
 
 /// The client waits this much longer than the timeout that it gives the node, so that the node's
 /// own report of a timeout can arrive.

@@ -1,7 +1,7 @@
 //! Showing, planning and changing the members and the copies of a cluster.
 
 use super::{Client, InvalidRequest, RequestError};
-use crate::wire::{
+use ringdove_protocol::wire::{
     Answer, ChangeOutcome, ChangePlan, ChangeSet, ClusterAnswer, ClusterRequest, PlacementInfo,
     Question, Request, Response,
 };
@@ -21,7 +21,7 @@ impl<E: From<RequestError>> Client<E> {
     /// Shows what changes would do, without making them.
     ///
     /// ```no_run
-    /// use ringdove::client::{Client, Copies, RequestError};
+    /// use ringdove_client::{Client, Copies, RequestError};
     ///
     /// # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
     /// let copies = Copies::from_words(&["east=3", "west=3"])?;
@@ -52,7 +52,7 @@ impl<E: From<RequestError>> Client<E> {
     /// the admin role and a majority of the members, and is sent only once.
     ///
     /// ```no_run
-    /// use ringdove::client::{Client, Copies, RequestError};
+    /// use ringdove_client::{Client, Copies, RequestError};
     ///
     /// # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
     /// client.apply(Copies::Total(5)).await?;

@@ -4,8 +4,8 @@
 
 use std::net::SocketAddr;
 
-use crate::ring::Slot;
-use crate::wire::{MemberInfo, RingInfo};
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::wire::{MemberInfo, RingInfo};
 
 /// A node that requests may be sent to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,7 +72,7 @@ impl Routes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::PartitionInfo;
+    use ringdove_protocol::wire::PartitionInfo;
 
     fn member(name: &str, port: u16, state: &str) -> MemberInfo {
         MemberInfo {

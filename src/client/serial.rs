@@ -12,10 +12,10 @@ use super::request::Boxed;
 use super::retry_policy::millis;
 use super::types::after_write;
 use super::{Client, ClientError, GetRequest, GetResponse, InvalidRequest, RequestError};
-use crate::causality::{Dot, Value};
-use crate::key::Key;
-use crate::types::DataType;
-use crate::wire::{
+use ringdove_protocol::causality::{Dot, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{
     Action, Command, CommandResult, Commands, KeyState, Level, Operation, Options, Request,
     Response, Version,
 };

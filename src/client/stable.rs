@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 
 use super::request::Boxed;
 use super::{Client, ClientError, GetResponse, NotStable, PutRequest, PutResponse, RequestError};
-use crate::causality::{Dot, Value};
-use crate::key::Key;
-use crate::ring::MemberNumber;
 use crate::rt;
-use crate::wire::{Answer, Basis, Explanation, Level, Question};
+use ringdove_protocol::causality::{Dot, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{Answer, Basis, Explanation, Level, Question};
 
 /// How long one poll may wait for the replicas. Read repair runs only when the read ends, so a
 /// longer timeout would only delay it.

@@ -1,7 +1,7 @@
 //! The state of the cluster: `client.status().await`.
 
 use super::{Client, RequestError};
-use crate::wire::{Answer, Question, Request, Response, Status};
+use ringdove_protocol::wire::{Answer, Question, Request, Response, Status};
 
 impl<E: From<RequestError>> Client<E> {
     /// The state of the cluster as the connected node sees it, which `ringdove status` prints.
@@ -10,7 +10,7 @@ impl<E: From<RequestError>> Client<E> {
     /// such as [`Status::keys`] may be too low while [`Status::missing`] names members.
     ///
     /// ```no_run
-    /// # use ringdove::client::{Client, RequestError};
+    /// # use ringdove_client::{Client, RequestError};
     /// # async fn example(client: Client<RequestError>) -> Result<(), RequestError> {
     /// let status = client.status().await?;
     /// println!("{}: {} of {} members are up", status.health, status.members_up, status.members);

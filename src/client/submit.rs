@@ -21,9 +21,11 @@ use super::error::RequestError;
 use super::invalid::InvalidRequest;
 use super::pool::{Pool, Route};
 use super::retry_policy::{RetryPolicy, cap_timeout, within};
-use crate::ring::{Epoch, Token};
 use crate::rt;
-use crate::wire::{FailureCode, Frame, Message, Outcome, Request, Response, SideEffect};
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{
+    FailureCode, Frame, Message, Outcome, Request, Response, SideEffect,
+};
 
 /// The pause before a node that is not ready is asked again.
 const NOT_READY_BACKOFF: Duration = Duration::from_millis(50);
@@ -45,7 +47,8 @@ impl<E: From<RequestError>> Client<E> {
     }
 
     /// Sends any request and waits for its response, with the retries of [`Client::submit`].
-    pub(crate) async fn execute(&self, request: Request) -> Result<Response, RequestError> {
+    #[doc(hidden)]
+    pub async fn execute(&self, request: Request) -> Result<Response, RequestError> {
         let (mut frame, policy) = self.prepare(request)?;
         let deadline = Instant::now() + policy.timeout();
         let mut tries = self.pool.len() + 1;

@@ -11,12 +11,12 @@ use super::request::{Boxed, whole_millis};
 use super::retry_policy::millis;
 use super::serial::unfitting;
 use super::{Client, ClientError, InvalidRequest, RequestError, Versioned};
-use crate::wire::{
+use ringdove_protocol::wire::{
     Condition, Request, Response, Transacted, Transaction, TransactionStep, Version,
 };
 
 impl<E: From<RequestError>> Client<E> {
-    /// Begins to build a transaction on the keys of a [serial bucket](crate::key::SERIAL_PREFIX).
+    /// Begins to build a transaction on the keys of a [serial bucket](ringdove_protocol::key::SERIAL_PREFIX).
     pub fn transaction(&self, bucket: impl Into<String>) -> TransactionRequest<'_, E> {
         let transaction = Transaction::new(bucket);
         TransactionRequest { client: self, transaction, timeout: self.options.timeout }
@@ -36,7 +36,7 @@ impl<E: From<RequestError>> Client<E> {
 /// | any other error | nothing was written |
 ///
 /// ```no_run
-/// # use ringdove::client::{Client, RequestError};
+/// # use ringdove_client::{Client, RequestError};
 /// # async fn example(client: Client<RequestError>) -> Result<(), RequestError> {
 /// let transfer = client.transaction("serial:bank").if_value("ann", "10").if_absent("bob");
 /// if transfer.put("ann", "3").put("bob", "7").await?.is_committed() {

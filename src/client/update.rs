@@ -13,8 +13,8 @@ use super::retrying::Attempts;
 use super::{
     Client, GetRequest, GetResponse, InvalidRequest, PutRequest, PutResponse, RequestError,
 };
-use crate::key::Key;
-use crate::wire::Level;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::Level;
 
 /// For how long an update is retried by default. A failed node is noticed well within that.
 const RETRY_PERIOD: Duration = Duration::from_secs(30);
@@ -62,7 +62,7 @@ impl<E: From<RequestError>> Client<E> {
     /// could apply the change twice. The new value does not inherit the TTL of the old ones.
     ///
     /// ```no_run
-    /// # use ringdove::client::{Client, Key, RequestError, Update};
+    /// # use ringdove_client::{Client, Key, RequestError, Update};
     /// # async fn example(client: Client<RequestError>, record: Key) -> Result<(), RequestError> {
     /// // The longest text wins.
     /// client

@@ -1,4 +1,4 @@
-//! The core of Ringdove: data types, formats, the storage engine, and the state machines of the
+//! The core of Ringdove: the storage engine, the Redis commands, and the state machines of the
 //! protocols. It has no networking and no async runtime.
 //!
 //! Programs should use the crate `ringdove`, which re-exports these modules. They are a separate
@@ -10,25 +10,20 @@
 extern crate self as ringdove;
 
 // Data types and their encodings.
-mod checksum;
-pub mod fields;
+use ringdove_protocol::checksum;
+#[doc(hidden)]
+pub use ringdove_protocol::released_names;
+pub use ringdove_protocol::{
+    causality, fields, key, pack, ring, rules, shell, timeouts, types, wire,
+};
+
 #[cfg(test)]
 mod histories;
-pub mod key;
-pub mod pack;
 #[cfg(test)]
 mod rings;
-pub mod rules;
-pub mod shell;
-pub mod timeouts;
 pub mod units;
 
-pub mod causality;
 pub mod resp;
-pub mod ring;
-pub mod types;
-pub mod wire;
-
 pub mod storage;
 
 // Pure logic.

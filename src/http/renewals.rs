@@ -105,7 +105,7 @@ impl RenewalSummary {
         }
         let key = &self.key;
         let mut response = match RenewResponse::from_reply(reply) {
-            RenewResponse::Renewed { replicas, fallbacks, needed } => {
+            RenewResponse::Renewed { replicas, fallbacks, needed, .. } => {
                 let mut response =
                     json(render::renewed_json(replicas, fallbacks, needed, reply.is_short()));
                 set(response.headers_mut(), "ringdove-answered", replicas);
@@ -128,6 +128,7 @@ impl RenewalSummary {
                 "a GET of the key shows its ringdove-expires-at; leave out ?if to change it anyway",
             )
             .response(),
+            other => unreachable!("the client of this release has no {other:?}"),
         };
         set_short(response.headers_mut(), reply.is_short());
         Ok(response)

@@ -29,7 +29,7 @@ const LAYERS: [(&str, &str); 28] = [
     ("units", ""),
     ("control", "units checksum fields key pack rules causality ring types wire timeouts"),
     ("security", "key wire rt text"),
-    ("dial", "rt security"),
+    ("dial", "wire rt security"),
     ("client", "fields key pack rules causality ring types wire rt security dial timeouts"),
     ("merge", "wire text"),
     ("render", "units fields key pack rules causality ring types wire storage client merge"),
@@ -44,18 +44,34 @@ const LAYERS: [(&str, &str); 28] = [
     ),
 ];
 
-/// What else `src` and `src/core` contain: the roots of the crates, the manual, the entrances for
+/// What else the folders of the crates contain: their roots, the manual, the entrances for
 /// earlier releases and for the fuzzer, and the helpers that the tests of any part may use.
-const NO_PARTS: [&str; 8] =
-    ["core", "lib", "main", "docs", "aliases", "fuzzing", "histories", "rings"];
+const NO_PARTS: [&str; 11] = [
+    "core",
+    "io",
+    "protocol",
+    "build",
+    "lib",
+    "main",
+    "docs",
+    "aliases",
+    "fuzzing",
+    "histories",
+    "rings",
+];
 
 pub(super) fn source() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
 }
 
-/// The path of a part, in the core crate or in the main crate.
+/// The folders of the crates that have several parts.
+fn roots() -> [PathBuf; 4] {
+    [source().join("protocol"), source().join("core"), source().join("io"), source()]
+}
+
+/// The path of a part, in whichever crate has it.
 fn place(part: &str) -> PathBuf {
-    let places = [source().join("core"), source()].into_iter();
+    let places = roots().into_iter();
     let mut places = places.flat_map(|root| [root.join(part), root.join(format!("{part}.rs"))]);
     places.find(|place| place.exists()).unwrap_or_else(|| panic!("there is no {part}"))
 }
@@ -83,7 +99,7 @@ fn word(text: &str) -> &str {
 
 #[test]
 fn every_part_is_listed() {
-    for root in [source(), source().join("core")] {
+    for root in roots() {
         for entry in root.read_dir().expect("a folder of sources") {
             let path = entry.expect("an entry").path();
             let name = path.file_stem().expect("a name").to_string_lossy();
@@ -97,9 +113,15 @@ fn every_part_is_listed() {
 #[test]
 fn each_part_uses_only_what_stands_to_its_left() {
     for (part, may_use) in LAYERS {
+        // The client is a whole crate, so there `crate::` leads to its own modules.
+        let own_root = if part == "client" { "crate::" } else { "self::" };
         for file in files(&place(part)) {
-            // The main crate can also name a part of the core by the core's own name.
-            let code = code(&file).replace("ringdove_core::", "crate::");
+            // A part of another crate can also be named by that crate's name.
+            let code = ["ringdove_core::", "ringdove_io::", "ringdove_protocol::"]
+                .iter()
+                .fold(code(&file).replace(own_root, ""), |code, name| {
+                    code.replace(name, "crate::")
+                });
             for used in code.split("crate::").skip(1).map(word) {
                 assert!(!used.is_empty(), "{}: name parts one by one", file.display());
                 let known = LAYERS.iter().any(|(part, _)| *part == used);
@@ -115,7 +137,7 @@ fn each_part_uses_only_what_stands_to_its_left() {
 
 #[test]
 fn the_runtime_is_named_in_one_file() {
-    let only = [("async_std::", "rt.rs"), ("smol::", "rt.rs"), ("mlua::", "lua")];
+    let only = [("async_std::", "io/rt.rs"), ("smol::", "io/rt.rs"), ("mlua::", "lua")];
     for (name, place) in only {
         let users = files(&source()).into_iter().filter(|file| code(file).contains(name));
         for user in users {
@@ -180,6 +202,7 @@ fn circle(folder: &Path, path: &str) -> Vec<String> {
 
 fn circles(folder: &Path, path: &str) -> Vec<String> {
     let mut found = Vec::new();
+    let path = if folder.join("lib.rs").exists() { "crate" } else { path };
     let some = circle(folder, path);
     if !some.is_empty() {
         found.push(format!("{path}: {}", some.join(", ")));
@@ -197,7 +220,7 @@ fn circles(folder: &Path, path: &str) -> Vec<String> {
 #[test]
 fn no_modules_use_each_other_in_a_circle() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for root in [source(), source().join("core"), root.join("tools/sim/src")] {
+    for root in [source(), root.join("tools/sim/src")] {
         assert_eq!(circles(&root, "crate"), [] as [String; 0]);
     }
 }

@@ -31,7 +31,7 @@ fn has_anchor(page: &Path, anchor: &str) -> bool {
 #[test]
 fn every_link_leads_to_a_file_and_to_its_section() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let all = ["README.md", "CHANGELOG.md", ".github", "src/core", "src/docs", "tools"];
+    let all = ["README.md", "CHANGELOG.md", ".github", "src", "tools"];
     let all = all.map(|path| files(&root.join(path)));
     let pages = all.iter().flatten().filter(|file| file.extension().is_some_and(|end| end == "md"));
     let (mut links, mut broken) = (0, Vec::new());

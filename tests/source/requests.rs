@@ -8,7 +8,7 @@ use std::path::Path;
 
 use super::layers::{code, files, source};
 
-/// The enums of requests and peer messages, and the files in `src/core/wire` that define them.
+/// The enums of requests and peer messages, and the files in `src/protocol/wire` that define them.
 const ENUMS: [(&str, &str); 5] = [
     ("Request", "messages/payload.rs"),
     ("Payload", "messages/payload.rs"),
@@ -20,7 +20,7 @@ const ENUMS: [(&str, &str); 5] = [
 /// The variants of one of the [`ENUMS`].
 fn variants(name: &str) -> Vec<String> {
     let (_, file) = ENUMS.iter().find(|(other, _)| *other == name).expect("one of the enums");
-    let code = code(&source().join("core/wire").join(file));
+    let code = code(&source().join("protocol/wire").join(file));
     let (_, body) = code.split_once(&format!("pub enum {name} {{\n")).expect("its definition");
     let lines = body.lines().take_while(|line| *line != "}").filter(|line| indent(line) == 4);
     let words = lines.filter_map(|line| line.trim().split(|c: char| !c.is_alphanumeric()).next());
@@ -90,7 +90,7 @@ fn incomplete(code: &str, enums: &[(&str, Vec<String>)]) -> Vec<String> {
 /// Whether a name in a file means the enum of `wire`. The command line has a `Request` of its own.
 fn is_from_wire(file: &Path, code: &str, name: &str) -> bool {
     let mut paths = code.split("wire::").skip(1).filter_map(|rest| rest.split(';').next());
-    file.starts_with(source().join("core/wire")) || paths.any(|path| names(path, name))
+    file.starts_with(source().join("protocol/wire")) || paths.any(|path| names(path, name))
 }
 
 fn is_test(file: &Path) -> bool {

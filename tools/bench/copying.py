@@ -31,7 +31,7 @@ from pathlib import Path
 PORT = 7410
 SLOTS = 16384
 
-# Prints keys of every n-th slot, so that a few slots are as full as in a far larger cluster. The hash is that of src/core/ring/token.rs.
+# Prints keys of every n-th slot, so that a few slots are as full as in a far larger cluster. The hash is that of src/protocol/ring/token.rs.
 PICKER = r"""
 #include <stdint.h>
 #include <stdio.h>

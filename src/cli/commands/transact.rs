@@ -62,8 +62,8 @@ pub(crate) async fn transact(
     }
     transaction = args.delete.iter().fold(transaction, |it, key| it.delete(bytes_of(key)));
     let results = match transaction.await.map_err(failure)? {
-        TransactionResponse::Committed { results } => results,
-        TransactionResponse::ConditionNotMet { index } => {
+        TransactionResponse::Committed { results, .. } => results,
+        TransactionResponse::ConditionNotMet { index, .. } => {
             let (name, condition) = &conditions[index];
             let key = Key::new(&args.bucket, name)?;
             if output.format == Format::Json {
@@ -73,6 +73,7 @@ pub(crate) async fn transact(
             }
             return Err(not_met(&key, condition));
         }
+        other => unreachable!("the client of this release has no {other:?}"),
     };
     let step = |(at, (key, state))| StepResult { key, is_read: at < args.get.len(), state };
     print(&Vec::from_iter(keys.into_iter().zip(results).enumerate().map(step)), output);

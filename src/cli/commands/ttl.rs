@@ -100,7 +100,7 @@ async fn renew(
     let response = RenewResponse::from_reply(&reply);
     typed::note_short(reply.is_short() && reply.dot.is_none(), output);
     match response {
-        RenewResponse::Renewed { replicas, fallbacks, needed } => {
+        RenewResponse::Renewed { replicas, fallbacks, needed, .. } => {
             output.print(match output.format {
                 Format::Json => {
                     render::renewed_json(replicas, fallbacks, needed, response.is_short())
@@ -132,6 +132,7 @@ async fn renew(
             "nothing was changed",
             format!("leave out --if, or see when it expires:\n{}", show_command(&key)),
         )),
+        other => unreachable!("the client of this release has no {other:?}"),
     }
 }
 

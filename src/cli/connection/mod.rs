@@ -267,7 +267,6 @@ impl From<RequestError> for CliError {
                 (Exit::Refused, Some("wrong_type".to_owned()))
             }
             RequestError::Command(_) => (Exit::Refused, None),
-            RequestError::Protocol(_) => (Exit::Error, None),
             RequestError::Refused(reason) => {
                 let exit = match reason.code() {
                     FailureCode::Refused | FailureCode::BadContext => Exit::Refused,
@@ -281,6 +280,7 @@ impl From<RequestError> for CliError {
                 };
                 (exit, Some(format!("{:?}", reason.code())))
             }
+            _ => (Exit::Error, None),
         };
         let next = match &error {
             RequestError::Unreachable { .. }

@@ -47,6 +47,7 @@ pub(crate) async fn write_if(
             }
             Err(not_met(key, &condition, version))
         }
+        Ok(other) => unreachable!("the client of this release has no {other:?}"),
         Err(RequestError::Unknown(unknown)) => {
             // A delete leaves no value by which a retry could be recognised.
             let operation = NonZeroU128::new(unknown.operation).filter(|_| kind == WriteKind::Put);

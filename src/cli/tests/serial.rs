@@ -9,7 +9,7 @@ use crate::client::{FeedEvent, Versioned};
 use crate::key::Key;
 use crate::render::*;
 use crate::types::DataType;
-use crate::wire::{ChangedKey, FeedCursor, KeyState, LeaseInfo, Version};
+use crate::wire::{ChangePage, ChangedKey, FeedCursor, KeyState, LeaseInfo, Version};
 
 fn dot(counter: u64) -> Dot {
     Dot::new(Actor::new(1, 0xa1_b2c0), counter)
@@ -55,21 +55,18 @@ fn golden_watches() {
         (dot(counter), Value { meta, bytes: bytes.into() })
     };
     let absent = Versioned::from(KeyState::ABSENT);
-    let conflict = Versioned {
-        version: Some(Version::of([dot(1), dot(2)])),
-        data_type: Some(DataType::String),
-        values: vec![value(1, b"tea"), value(2, b"\xff\t\n")],
-        is_short: true,
-        ..absent.clone()
-    };
-    let cursor = || FeedCursor::seal(vec![1, 2, 3]);
-    let page =
-        |keys| FeedEvent::Changed { keys, cursor: cursor(), has_more: false, missing: vec![] };
+    let mut conflict = absent.clone();
+    conflict.version = Some(Version::of([dot(1), dot(2)]));
+    conflict.data_type = Some(DataType::String);
+    conflict.values = vec![value(1, b"tea"), value(2, b"\xff\t\n")];
+    conflict.is_short = true;
+    let empty = || ChangePage::new(Vec::new(), FeedCursor::seal(vec![1, 2, 3]));
+    let page = |changes| FeedEvent::of_page(ChangePage { changes, ..empty() }, false);
     let keys = vec![ChangedKey::new("carts", "ann", false), ChangedKey::new("carts", [0xff], true)];
     let events = [
-        FeedEvent::Started { cursor: cursor() },
+        FeedEvent::of_page(empty(), true),
         page(keys),
-        FeedEvent::Reset { cursor: cursor() },
+        FeedEvent::of_page(ChangePage { is_reset: true, ..empty() }, false),
     ];
 
     let key = Key::new("carts", b"ann").expect("a key");

@@ -7,13 +7,13 @@ use std::future::IntoFuture;
 use std::time::{Duration, Instant};
 
 use super::{Lease, LeaseAnswer, LeaseGrant, LeaseGuard, Term};
-use crate::client::backoff::Backoff;
-use crate::client::request::Boxed;
-use crate::client::serial::unfitting;
-use crate::client::watch::KeyWatcher;
-use crate::client::{ClientError, InvalidRequest, RequestError};
+use crate::backoff::Backoff;
+use crate::request::Boxed;
 use crate::rt;
-use crate::wire::{BadWriter, LeaseCommand, LeaseInfo, Level, NAME_BYTES_MAX};
+use crate::serial::unfitting;
+use crate::watch::KeyWatcher;
+use crate::{ClientError, InvalidRequest, RequestError};
+use ringdove_protocol::wire::{BadWriter, LeaseCommand, LeaseInfo, Level, NAME_BYTES_MAX};
 
 /// The shortest and the longest time between two attempts at a lease that stays held.
 const WAIT_RANGE: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(60));

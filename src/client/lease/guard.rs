@@ -10,11 +10,11 @@ use futures_lite::FutureExt;
 use thiserror::Error;
 
 use super::{Lease, LeaseGrant, LeaseRenewal, Suspends, Term};
-use crate::client::backoff::Backoff;
-use crate::client::{ClientError, RequestError};
-use crate::key::Key;
+use crate::backoff::Backoff;
 use crate::rt;
-use crate::wire::{CommandError, LeaseInfo};
+use crate::{ClientError, RequestError};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{CommandError, LeaseInfo};
 
 /// A renewal is due when the validity divided by this has passed.
 const RENEWAL_DIVISOR: u32 = 3;

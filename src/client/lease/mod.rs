@@ -17,9 +17,9 @@ use super::request::whole_millis;
 use super::retry_policy::millis;
 use super::serial::{Serial, unfitting};
 use super::{Client, ClientError, InvalidRequest, RequestError};
-use crate::key::Key;
 use crate::rt;
-use crate::wire::{Command, CommandResult, LeaseCommand, LeaseInfo};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Command, CommandResult, LeaseCommand, LeaseInfo};
 
 /// The default clock tolerance is the TTL divided by this.
 const TOLERANCE_DIVISOR: u32 = 10;
@@ -43,7 +43,7 @@ impl<E: From<RequestError>> Client<E> {
 /// outcome is unknown is repeated until the timeout, which is safe.
 ///
 /// ```no_run
-/// # use ringdove::client::{Acquisition, Client, Key, RequestError};
+/// # use ringdove_client::{Acquisition, Client, Key, RequestError};
 /// # use std::time::Duration;
 /// # async fn work(fence: u64) {}
 /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {

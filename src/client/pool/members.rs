@@ -14,9 +14,9 @@ use std::time::{Duration, Instant};
 use rand::seq::SliceRandom;
 
 use super::Pool;
-use crate::client::connection::Connection;
+use crate::connection::Connection;
 use crate::rt;
-use crate::wire::{Answer, FailureReason, Question, Response};
+use ringdove_protocol::wire::{Answer, FailureReason, Question, Response};
 
 /// The interval at which the task looks whether the members may have changed.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ struct Learnt {
 impl Pool {
     /// Learns the members, and follows them from now on. If the node does not answer soon, this
     /// returns without them.
-    pub(in crate::client) async fn follow_members(self: &Arc<Self>) {
+    pub(crate) async fn follow_members(self: &Arc<Self>) {
         if self.follows_members.swap(true, Ordering::Relaxed) {
             return;
         }

@@ -22,8 +22,8 @@ use super::failover::{FailoverOrder, PREFERRED_ENDPOINT};
 use super::permits::Permits;
 use super::spares::Spares;
 use super::staggered::Staggered;
-use crate::dial::DialError;
 use crate::rt;
+use ringdove_io::dial::DialError;
 
 use replicas::Replicas;
 pub(super) use replicas::Route;

@@ -12,12 +12,12 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use super::{Pool, lock};
-use crate::client::connection::{Carries, Connection};
-use crate::client::dial::dial;
-use crate::client::routes::Routes;
-use crate::ring::Token;
+use crate::connection::{Carries, Connection};
+use crate::dial::dial;
+use crate::routes::Routes;
 use crate::rt;
-use crate::wire::{Answer, FailureReason, Question, Response, RingInfo};
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::{Answer, FailureReason, Question, Response, RingInfo};
 
 /// A client fetches the ring after this many requests, so that a short-lived one never does.
 const REQUESTS_BEFORE_ROUTING: u32 = 100;
@@ -73,7 +73,7 @@ impl Link {
 
 /// Where one request goes. It must be kept until the request has ended.
 #[derive(Debug)]
-pub(in crate::client) struct Route {
+pub(crate) struct Route {
     replicas: Arc<Mutex<Replicas>>,
     token: Token,
     replica: Option<(usize, Arc<Connection>)>,
@@ -81,12 +81,12 @@ pub(in crate::client) struct Route {
 
 impl Route {
     /// The connection to a replica. `None` if the request goes to the endpoint.
-    pub(in crate::client) fn replica(&self) -> Option<&Arc<Connection>> {
+    pub(crate) fn replica(&self) -> Option<&Arc<Connection>> {
         self.replica.as_ref().map(|(_, connection)| connection)
     }
 
     /// Lets other requests avoid the replica for a moment.
-    pub(in crate::client) fn avoid_replica(&self) {
+    pub(crate) fn avoid_replica(&self) {
         let mut state = lock(&self.replicas);
         state.has_failure = true;
         if let Some(link) = self.replica.as_ref().and_then(|(at, _)| state.links.get_mut(*at)) {
@@ -108,7 +108,7 @@ impl Drop for Route {
 
 impl Pool {
     /// Chooses where a request for a key goes. `None` for a pool that does not route.
-    pub(in crate::client) fn route(self: &Arc<Self>, token: Token) -> Option<Route> {
+    pub(crate) fn route(self: &Arc<Self>, token: Token) -> Option<Route> {
         if self.carries != Carries::Requests {
             return None;
         }

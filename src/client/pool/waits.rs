@@ -17,7 +17,7 @@ const WAITS_MAX: usize = 240;
 
 /// The pools of one client's waits.
 #[derive(Debug, Default)]
-pub(in crate::client) struct WaitPools(Mutex<Vec<Weak<WaitPool>>>);
+pub(crate) struct WaitPools(Mutex<Vec<Weak<WaitPool>>>);
 
 #[derive(Debug)]
 struct WaitPool {
@@ -35,10 +35,10 @@ struct Usage {
 
 /// The right to have one wait at a time in a pool.
 #[derive(Debug)]
-pub(in crate::client) struct Reservation {
+pub(crate) struct Reservation {
     pool: Arc<WaitPool>,
     /// When the wait in flight ends at the latest.
-    pub(in crate::client) busy_until: Option<Instant>,
+    pub(crate) busy_until: Option<Instant>,
 }
 
 impl Usage {
@@ -57,7 +57,7 @@ impl Usage {
 
 impl WaitPools {
     /// Reserves room in a pool with the endpoints and the identity of `client`.
-    pub(in crate::client) fn reserve(&self, client: &Pool) -> Reservation {
+    pub(crate) fn reserve(&self, client: &Pool) -> Reservation {
         let (mut pools, now) = (lock(&self.0), Instant::now());
         pools.retain(|pool| pool.strong_count() > 0);
         let mut open = pools.iter().filter_map(Weak::upgrade);
@@ -72,7 +72,7 @@ impl WaitPools {
 }
 
 impl Reservation {
-    pub(in crate::client) fn pool(&self) -> &Arc<Pool> {
+    pub(crate) fn pool(&self) -> &Arc<Pool> {
         &self.pool.pool
     }
 }

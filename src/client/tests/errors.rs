@@ -1,7 +1,7 @@
 //! The two error types: one says what the other says, and the typed one keeps the fields.
 
 use super::*;
-use crate::wire::{RequiredRole, Response};
+use ringdove_protocol::wire::{RequiredRole, Response};
 
 fn open(endpoints: &[&str]) -> Result<Client<RequestError>, RequestError> {
     let options = ClientOptions { connect_timeout: TEST_TIMEOUT, ..ClientOptions::default() };

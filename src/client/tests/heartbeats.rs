@@ -4,7 +4,7 @@ use std::sync::mpsc::channel;
 
 use super::node::wait_until;
 use super::*;
-use crate::wire::HEARTBEAT_ID;
+use ringdove_protocol::wire::HEARTBEAT_ID;
 
 /// A client with the default options, which sends a heartbeat after a second.
 fn watching(endpoints: &[&str]) -> Client {

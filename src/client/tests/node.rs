@@ -13,8 +13,8 @@ use rustix::net::{self, AddressFamily, SocketType};
 
 use super::super::*;
 use super::TEST_TIMEOUT;
-use crate::ring::{ClusterId, MemberNumber, NodeId};
-use crate::wire::{self, Frame, Greeting};
+use ringdove_protocol::ring::{ClusterId, MemberNumber, NodeId};
+use ringdove_protocol::wire::{self, Frame, Greeting};
 
 /// The node's end of one connection.
 pub(super) struct Node {

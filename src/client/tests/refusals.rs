@@ -4,7 +4,7 @@ use std::thread::JoinHandle;
 
 use super::node::wait_until;
 use super::*;
-use crate::ring::ClusterId;
+use ringdove_protocol::ring::ClusterId;
 
 /// The refusal in the words of one node. It has no typed reason, like those of earlier releases.
 fn too_few(words: &str) -> Message {

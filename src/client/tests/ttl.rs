@@ -5,7 +5,9 @@ use std::time::Duration;
 use super::super::*;
 use super::node::{Node, node, serving, welcome};
 use super::{block_on, connect, key, put_reply};
-use crate::wire::{Greeting, Outcome, PROTOCOL_OPERATIONS, PROTOCOL_TTLS, ttl_of, writer_of};
+use ringdove_protocol::wire::{
+    Greeting, Outcome, PROTOCOL_OPERATIONS, PROTOCOL_TTLS, ttl_of, writer_of,
+};
 
 const AN_HOUR: Duration = Duration::from_secs(3600);
 
@@ -34,7 +36,10 @@ fn a_node_of_an_earlier_release_gets_the_ttl_in_the_name() {
         node.greet(&Greeting::Welcome(Welcome { protocol: PROTOCOL_TTLS, ..welcome(true) }));
         let (header, body) = node.raw().expect("a request");
         assert!(body.windows(15).any(|text| text == b"till-3\0+3600000"), "{body:?}");
-        node.reply(&crate::wire::decode(header, body).expect("a put"), put_reply(Outcome::Ok));
+        node.reply(
+            &ringdove_protocol::wire::decode(header, body).expect("a put"),
+            put_reply(Outcome::Ok),
+        );
     });
     let client = connect(&[&addr]).expect("let in");
     block_on(client.put(&key("ann"), "tea").ttl(AN_HOUR).send()).expect("written");

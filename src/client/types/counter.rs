@@ -3,15 +3,15 @@
 use bytes::Bytes;
 
 use super::{CommandRequest, Handle, results};
-use crate::client::{ClientError, RequestError};
-use crate::types::{Contribution, DataType};
-use crate::wire::{Command, Increment};
+use crate::{ClientError, RequestError};
+use ringdove_protocol::types::{Contribution, DataType};
+use ringdove_protocol::wire::{Command, Increment};
 
 /// A number that any node can add to. Every increment counts once. Both sides of a network split
 /// can add to it with `.available()`, or in a bucket with that policy.
 ///
 /// ```no_run
-/// # use ringdove::client::{Client, Key, RequestError};
+/// # use ringdove_client::{Client, Key, RequestError};
 /// # use std::time::Duration;
 /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
 /// let requests = client.counter(&key);
@@ -25,8 +25,8 @@ use crate::wire::{Command, Increment};
 /// ```
 ///
 /// A counter is a plain value with increments on top. So
-/// [`Client::get`](crate::client::Client::get) reads it as decimal text, and
-/// [`Client::put`](crate::client::Client::put) sets it.
+/// [`Client::get`](crate::Client::get) reads it as decimal text, and
+/// [`Client::put`](crate::Client::put) sets it.
 #[derive(Debug, Clone)]
 pub struct Counter<'a, E = ClientError>(pub(super) Handle<'a, E>);
 

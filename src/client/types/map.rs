@@ -3,15 +3,15 @@
 use bytes::Bytes;
 
 use super::{CommandRequest, Handle, Page, name, names, results};
-use crate::client::{ClientError, RequestError};
-use crate::types::{Content, Contribution, DataType};
-use crate::wire::{Command, CommandResult, Increment};
+use crate::{ClientError, RequestError};
+use ringdove_protocol::types::{Content, Contribution, DataType};
+use ringdove_protocol::wire::{Command, CommandResult, Increment};
 
 /// A map from fields to values, which Redis calls a hash. Concurrent writes of different fields are
 /// all kept. Of concurrent values for one field, the newest is shown.
 ///
 /// ```no_run
-/// # use ringdove::client::{Client, Key, Level, RequestError};
+/// # use ringdove_client::{Client, Key, Level, RequestError};
 /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
 /// let cart = client.map(&key);
 /// cart.set("note", "ring twice").level(Level::All).await?;

@@ -12,7 +12,7 @@ mod sorted_set;
 
 pub use counter::Counter;
 pub use map::Map;
-pub(crate) use request::Terms;
+pub use request::Terms;
 pub(super) use request::after_write;
 pub use request::{CommandRequest, CommandResponse};
 pub use results::Page;
@@ -25,10 +25,10 @@ use bytes::Bytes;
 
 use super::request::whole_millis;
 use super::{BadWriter, Client, InvalidRequest, RequestError};
-use crate::key::Key;
-use crate::types::{Contribution, DataType};
-use crate::wire::{Command, CommandResult, Conditions, Description, Expiry};
 use results::Decode;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{Contribution, DataType};
+use ringdove_protocol::wire::{Command, CommandResult, Conditions, Description, Expiry};
 
 impl<E: From<RequestError>> Client<E> {
     /// A handle for the counter at a key. Nothing is sent.
@@ -55,7 +55,7 @@ impl<E: From<RequestError>> Client<E> {
     /// not exist.
     ///
     /// ```no_run
-    /// # use ringdove::client::{Client, Key, RequestError};
+    /// # use ringdove_client::{Client, Key, RequestError};
     /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
     /// if let Some(about) = client.describe(&key).await? {
     ///     println!("a {} with {} members", about.data_type, about.members);

@@ -7,11 +7,11 @@ use std::future::IntoFuture;
 use std::time::Duration;
 
 use super::results::{Decode, append};
-use crate::client::request::Boxed;
-use crate::client::retry_policy::millis;
-use crate::client::{Client, ClientError, InvalidRequest, RequestError, retry_policy};
-use crate::key::Key;
-use crate::wire::{
+use crate::request::Boxed;
+use crate::retry_policy::millis;
+use crate::{Client, ClientError, InvalidRequest, RequestError, retry_policy};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{
     Action, Command, CommandResult, Commands, Consistency, Level, Operation, Request, Response,
     Results,
 };
@@ -48,19 +48,22 @@ pub struct CommandResponse<T> {
 
 /// The levels and options of a request.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Terms {
-    pub(crate) read: Option<Level>,
-    pub(crate) write: Consistency,
-    pub(crate) no_default_ttl: bool,
-    pub(crate) timeout: Option<Duration>,
+pub struct Terms {
+    /// The read level, if the client has named one.
+    pub read: Option<Level>,
+    /// The write level and the options.
+    pub write: Consistency,
+    /// Whether a new key does without the default TTL of its bucket.
+    pub no_default_ttl: bool,
+    /// Replaces the client's timeout.
+    pub timeout: Option<Duration>,
 }
 
 /// The complete results of commands.
-pub(crate) struct PagedResults {
-    pub(crate) all: Results,
+pub struct PagedResults {
+    pub all: Results,
     /// The number of requests that they took. Other clients may have written between two of them.
-    #[cfg_attr(not(feature = "cli"), allow(dead_code))]
-    pub(crate) pages: usize,
+    pub pages: usize,
 }
 
 impl<'a, T, E: From<RequestError>> CommandRequest<'a, T, E> {
@@ -149,7 +152,7 @@ impl<'a, T: Send + 'a, E: From<RequestError>> IntoFuture for CommandRequest<'a, 
 
 impl<E: From<RequestError>> Client<E> {
     /// Runs commands in order, and returns one complete result for each.
-    pub(crate) async fn run(
+    pub async fn run(
         &self,
         key: &Key,
         commands: Vec<Command>,
@@ -159,7 +162,7 @@ impl<E: From<RequestError>> Client<E> {
     }
 
     /// Like [`Client::run`], but also counts the requests.
-    pub(crate) async fn run_paged(
+    pub async fn run_paged(
         &self,
         key: &Key,
         commands: Vec<Command>,
@@ -223,7 +226,7 @@ impl<E: From<RequestError>> Client<E> {
 }
 
 /// The error of a request that may have written something before it failed.
-pub(in crate::client) fn after_write(has_written: bool, error: RequestError) -> RequestError {
+pub(crate) fn after_write(has_written: bool, error: RequestError) -> RequestError {
     match has_written && !error.may_have_applied() {
         true => retry_policy::unknown(0, false, error.problem(), None),
         false => error,

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use crate::client::RequestError;
-use crate::types::{Content, Contribution, Decimal, parse_integer};
-use crate::wire::{CommandError, CommandResult, Description};
+use crate::RequestError;
+use ringdove_protocol::types::{Content, Contribution, Decimal, parse_integer};
+use ringdove_protocol::wire::{CommandError, CommandResult, Description};
 
 type Decoded<T> = Result<T, RequestError>;
 pub(super) type Decode<T> = fn(CommandResult) -> Decoded<T>;

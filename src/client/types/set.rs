@@ -3,15 +3,15 @@
 use bytes::Bytes;
 
 use super::{CommandRequest, Handle, Page, name, names, results};
-use crate::client::{ClientError, RequestError};
-use crate::types::{Content, Contribution, DataType};
-use crate::wire::{Command, CommandResult};
+use crate::{ClientError, RequestError};
+use ringdove_protocol::types::{Content, Contribution, DataType};
+use ringdove_protocol::wire::{Command, CommandResult};
 
 /// A set of members. If one side of a split adds a member while the other removes it, the member
 /// stays.
 ///
 /// ```no_run
-/// # use ringdove::client::{Client, Key, RequestError};
+/// # use ringdove_client::{Client, Key, RequestError};
 /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
 /// let tags = client.set(&key);
 /// tags.add(["green", "organic"]).await?;
@@ -61,7 +61,7 @@ impl<'a, E: From<RequestError>> Set<'a, E> {
     /// in the set all the time is on exactly one page.
     ///
     /// ```no_run
-    /// # use ringdove::client::{Client, Key, RequestError};
+    /// # use ringdove_client::{Client, Key, RequestError};
     /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
     /// let mut next = Some(0);
     /// while let Some(cursor) = next {

@@ -5,15 +5,15 @@ use std::ops::{self, RangeBounds};
 use bytes::Bytes;
 
 use super::{CommandRequest, Handle, Page, name, names, results};
-use crate::client::{ClientError, InvalidRequest, RequestError};
-use crate::types::{Bound, Content, Contribution, DataType, Range, Score};
-use crate::wire::{Command, CommandResult, Increment};
+use crate::{ClientError, InvalidRequest, RequestError};
+use ringdove_protocol::types::{Bound, Content, Contribution, DataType, Range, Score};
+use ringdove_protocol::wire::{Command, CommandResult, Increment};
 
 /// A set whose members are ordered by their scores, and then by their bytes. Of concurrent scores
 /// for one member the newest is shown, and concurrent increments all count.
 ///
 /// ```no_run
-/// # use ringdove::client::{Client, Key, RequestError, Selection};
+/// # use ringdove_client::{Client, Key, RequestError, Selection};
 /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
 /// let board = client.sorted_set(&key);
 /// board.add([("ann", 12.0), ("bob", 7.5)]).await?;

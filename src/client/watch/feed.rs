@@ -8,8 +8,8 @@ use futures_lite::Stream;
 
 use super::waiter::Waiter;
 use super::{Items, Source};
-use crate::client::{Client, ClientError, RequestError};
-use crate::wire::{
+use crate::{Client, ClientError, RequestError};
+use ringdove_protocol::wire::{
     CHANGES_MAX, ChangePage, ChangeQuery, ChangedKey, ClusterAnswer, ClusterRequest, FeedCursor,
     Request, Response, WAIT_MS_MAX,
 };
@@ -23,7 +23,7 @@ impl<E: From<RequestError>> Client<E> {
     /// Builds a stream of the keys that change in a bucket.
     ///
     /// ```no_run
-    /// # use ringdove::client::{Client, FeedEvent, RequestError};
+    /// # use ringdove_client::{Client, FeedEvent, RequestError};
     /// # async fn example(client: Client<RequestError>) -> Result<(), RequestError> {
     /// let mut feed = client.changes("carts").prefix("shop-7:").stream();
     /// while let Some(event) = feed.next().await {
@@ -135,6 +135,17 @@ pub enum FeedEvent {
 }
 
 impl FeedEvent {
+    /// The event for a node's answer. The first answer to a feed without a cursor only starts it.
+    #[doc(hidden)]
+    pub fn of_page(page: ChangePage, is_first: bool) -> Self {
+        let ChangePage { changes: keys, cursor, is_reset, has_more, missing, .. } = page;
+        match (is_first, is_reset) {
+            (true, _) => FeedEvent::Started { cursor },
+            (false, true) => FeedEvent::Reset { cursor },
+            (false, false) => FeedEvent::Changed { keys, cursor, has_more, missing },
+        }
+    }
+
     /// The cursor for [`FeedRequest::after`]. Save it once the event has been handled.
     pub fn cursor(&self) -> &FeedCursor {
         let (Self::Started { cursor } | Self::Changed { cursor, .. } | Self::Reset { cursor }) =
@@ -218,13 +229,8 @@ impl Source for Follower {
             }
         };
         let page = self.page_elsewhere(page.missing.len()).await.unwrap_or(page);
-        let ChangePage { changes: keys, cursor, is_reset, has_more, missing, .. } = page;
-        let is_first = self.query.cursor.replace(cursor.clone()).is_none();
-        self.is_idle = !is_first && keys.is_empty() && !has_more;
-        Ok(match (is_first, is_reset) {
-            (true, _) => FeedEvent::Started { cursor },
-            (false, true) => FeedEvent::Reset { cursor },
-            (false, false) => FeedEvent::Changed { keys, cursor, has_more, missing },
-        })
+        let is_first = self.query.cursor.replace(page.cursor.clone()).is_none();
+        self.is_idle = !is_first && page.changes.is_empty() && !page.has_more;
+        Ok(FeedEvent::of_page(page, is_first))
     }
 }

@@ -9,10 +9,10 @@ use futures_lite::Stream;
 
 use super::waiter::Waiter;
 use super::{Items, Source};
-use crate::client::retry_policy::millis;
-use crate::client::{Client, ClientError, RequestError, Versioned};
-use crate::key::Key;
-use crate::wire::{
+use crate::retry_policy::millis;
+use crate::{Client, ClientError, RequestError, Versioned};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{
     Action, Consistency, Level, Operation, Request, Response, Version, WAIT_MS_MAX, Watch,
 };
 
@@ -20,7 +20,7 @@ impl<E: From<RequestError>> Client<E> {
     /// Builds a stream of the states of a key: the present one, and then each new one.
     ///
     /// ```no_run
-    /// # use ringdove::client::{Client, Key, RequestError};
+    /// # use ringdove_client::{Client, Key, RequestError};
     /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
     /// let mut settings = client.watch(&key).stream();
     /// while let Some(state) = settings.next().await {
@@ -64,7 +64,7 @@ impl<E: From<RequestError>> WatchRequest<'_, E> {
     }
 
     /// Shows no state that is older than this causal context: see
-    /// [`GetRequest::floor`](crate::client::GetRequest::floor).
+    /// [`GetRequest::floor`](crate::GetRequest::floor).
     pub fn floor(mut self, context: impl Into<Bytes>) -> Self {
         self.watch.floor = context.into();
         self
@@ -108,7 +108,7 @@ impl<E: From<RequestError>> WatchRequest<'_, E> {
         KeyWatch(Items::new(self.into_watcher()))
     }
 
-    pub(in crate::client) fn into_watcher(self) -> KeyWatcher {
+    pub(crate) fn into_watcher(self) -> KeyWatcher {
         let WatchRequest { client, key, watch, consistency, timeout } = self;
         let waiter = Waiter::new(client, timeout);
         KeyWatcher { waiter, key, watch, consistency, timeout_ms: millis(timeout) }
@@ -144,7 +144,7 @@ impl<E: From<RequestError>> Stream for KeyWatch<E> {
 
 /// The state of a watch between its requests.
 #[derive(Debug)]
-pub(in crate::client) struct KeyWatcher {
+pub(crate) struct KeyWatcher {
     waiter: Waiter,
     key: Key,
     watch: Watch,
@@ -154,12 +154,12 @@ pub(in crate::client) struct KeyWatcher {
 
 impl KeyWatcher {
     /// Makes the next state the present one, and limits each wait at a node.
-    pub(in crate::client) fn restart(&mut self, wait: Duration) {
+    pub(crate) fn restart(&mut self, wait: Duration) {
         (self.watch.version, self.watch.wait_ms) = (None, millis(wait).min(WAIT_MS_MAX));
     }
 
     /// Waits for the next state.
-    pub(in crate::client) async fn next_state(&mut self) -> Result<Versioned, RequestError> {
+    pub(crate) async fn next_state(&mut self) -> Result<Versioned, RequestError> {
         loop {
             let operation = Operation::new(self.key.clone(), Action::Watch(self.watch.clone()))
                 .with_level(self.consistency.sent_level(), false)

@@ -240,10 +240,9 @@ impl Runner {
             | Request::Question(_)
             | Request::Cluster(_) => return None,
         };
-        write.apply_policy(&BucketPolicy {
-            ttl_ms: self.commands.default_ttl_ms,
-            ..BucketPolicy::default()
-        });
+        let mut policy = BucketPolicy::default();
+        policy.ttl_ms = self.commands.default_ttl_ms;
+        write.apply_policy(&policy);
         (write.put.basis == Basis::Overwrite && replica.overwrite(write)).then_some(Reply::OK)
     }
 

@@ -256,10 +256,11 @@ fn drop_values(answer: &mut Response) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::literal;
 
     #[test]
     fn only_an_error_that_comes_from_a_refusal_gets_advice_on_outages() {
-        let refusal = FailureReason::TooFewAnswers { answered: 1, needed: 2, catching_up: 0 };
+        let refusal = literal::TooFewAnswers { answered: 1, needed: 2, catching_up: 0 }.build();
         let running = Running { refusal: Some(Box::new(refusal)), ..Running::default() };
         let has_advice = |error: &str| {
             let reply = Reply::Error(error.to_owned());

@@ -392,7 +392,7 @@ pub fn read(answer: Response) -> Result<GetReply, Reply> {
 /// What `TYPE` calls the key that a read has met, if it exists.
 pub fn type_of(answer: Response) -> Result<Option<&'static str>, Reply> {
     match answer {
-        Response::Failure(FailureReason::WrongType { data_type }) => Ok(Some(data_type.name())),
+        Response::Failure(FailureReason::WrongType { data_type, .. }) => Ok(Some(data_type.name())),
         Response::Failure(FailureReason::IsList) => Ok(Some("list")),
         other => Ok((!read(other)?.values.is_empty()).then_some(DataType::String.name())),
     }

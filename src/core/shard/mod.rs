@@ -79,7 +79,7 @@ use std::time::Duration;
 use crate::causality::Actor;
 use crate::ring::{MemberNumber, Slot, View};
 use crate::storage::{Store, StoreError, SyncJob};
-use crate::wire::{HintStats, LogStats, RecoveryState, ScriptEngine};
+use crate::wire::{HintStats, LogStats, RecoveryState, ScriptEngine, literal};
 
 use self::core::Core;
 use actor_gc::ActorVotes;
@@ -402,11 +402,12 @@ impl Shard {
     /// The size and the counts of the key cache.
     pub fn key_cache(&self) -> crate::wire::KeyCacheInfo {
         let stats = self.core.store.index_stats();
-        crate::wire::KeyCacheInfo {
+        literal::KeyCacheInfo {
             bytes: self.core.store.memory(),
             hits: stats.hits,
             misses: stats.misses,
         }
+        .build()
     }
 
     /// How far the scrub and the compaction have got, for the next process.

@@ -149,7 +149,7 @@ impl Connection {
         let connected = deadline.connect(to, credentials).await;
         let (stream, token) = connected.map_err(|error| SendError::NotSent(error.why))?;
         let authorization = token.map(|token| {
-            let bearer = format!("Bearer {}", *token.to_text());
+            let bearer = format!("Bearer {}", token.0);
             let mut bearer = HeaderValue::try_from(bearer).expect("tokens are ASCII");
             bearer.set_sensitive(true);
             bearer

@@ -1,6 +1,6 @@
 //! Every module, type, trait, function and constant that a release has exported.
 //!
-//! The test is that this file compiles. To rename an item, add its alias to `src/core/aliases.rs`.
+//! The test is that this file compiles. To rename an item, add its alias to `src/protocol/aliases.rs`.
 
 #![allow(unused_imports, reason = "the imports are the test")]
 

@@ -72,7 +72,7 @@ impl Clients {
         for ((name, addr), probe) in nodes.iter().zip(probes) {
             let why = match probe.await {
                 Ok(_) => continue,
-                Err(RequestError::Unreachable { mut tried }) => tried.swap_remove(0).why,
+                Err(RequestError::Unreachable { mut tried, .. }) => tried.swap_remove(0).why,
                 Err(other) => return Err(other.into()),
             };
             unreachable.push(format!("{name} at {addr} ({why})"));

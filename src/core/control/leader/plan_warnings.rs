@@ -13,8 +13,8 @@ use crate::control::ring_analysis::shares::{percent, slots_where};
 use crate::control::ring_analysis::zones::{short_groups, zones_without_copies};
 use crate::ring::{Member, MemberNumber, Ring};
 use crate::units::size;
-use crate::wire::PlanWarning;
 use crate::wire::gossip::DiskSpace;
+use crate::wire::{PlanWarning, literal};
 
 /// A change that leads from `ring` to `planned`, and in the end to `last`.
 pub(super) struct Forecast<'a> {
@@ -47,8 +47,9 @@ pub(super) fn warnings(forecast: &Forecast<'_>) -> Vec<PlanWarning> {
         ("local-quorums-end", local_quorums_end(ring, last)),
         ("zone-handover", zone_handover(planned)),
     ];
-    let warning =
-        |(code, text): (&str, _)| Some(PlanWarning { code: code.to_owned(), text: text? });
+    let warning = |(code, text): (&str, _)| {
+        Some(literal::PlanWarning { code: code.to_owned(), text: text? }.build())
+    };
     all.into_iter().filter_map(warning).collect()
 }
 

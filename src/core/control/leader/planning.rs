@@ -20,7 +20,7 @@ use crate::ring::{Change, MemberNumber, NodeId, Partition, Ring};
 use crate::wire::gossip::DiskSpace;
 use crate::wire::{
     ChangePlan, ChangeSet, ClusterRequest, FailureReason, PlanInfo, PlannedLink, PlannedMember,
-    ProposedChange, Request, Requirement, RingRequest,
+    ProposedChange, Request, Requirement, RingRequest, literal,
 };
 
 /// The most changes in one plan.
@@ -56,7 +56,7 @@ impl Draft {
         let last = second.as_ref().unwrap_or(&planned);
         let is_up = |number| self.up.contains(&number);
         let preview = preview_phases(ring, &planned, second.as_ref(), is_up);
-        Ok(ChangePlan {
+        Ok(literal::ChangePlan {
             info: shown(ring, last, &preview, is_up),
             copies_before: ring.copies(),
             copies_after: last.copies(),
@@ -67,7 +67,8 @@ impl Draft {
                 up: &self.up,
                 spaces: &self.spaces,
             }),
-        })
+        }
+        .build())
     }
 }
 
@@ -163,7 +164,7 @@ pub(super) fn check_features(ring: &Ring, settings: &[SettingChange]) -> Result<
         if let Some(Requirement { feature: Some(feature), ability, .. }) = request.requirement()
             && !ring.has(feature)
         {
-            return Err(FailureReason::UpgradeIncomplete { ability: ability.to_owned() });
+            return Err(literal::UpgradeIncomplete { ability: ability.to_owned() }.build());
         }
     }
     Ok(())

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use crate::control::Control;
 use crate::control::core::Phase;
 use crate::ring::{Member, MemberNumber};
-use crate::wire::{PlacementInfo, ZoneChange, ZoneInfo};
+use crate::wire::{PlacementInfo, literal};
 
 impl Control {
     /// The copies and the zones, with their unfinished changes. `None` while there is no ring.
@@ -25,20 +25,23 @@ impl Control {
         let zone = |(name, (members, members_up)): (&str, (u32, u32))| {
             let copies = ring.placement.by_zone.get(name).copied().unwrap_or(0);
             let copies = ring.counts_by_zone().then_some(copies);
-            ZoneInfo { name: name.to_owned(), copies, members, members_up }
+            literal::ZoneInfo { name: name.to_owned(), copies, members, members_up }.build()
         };
         let change = |(number, to): (&MemberNumber, &String)| {
             let Member { id, zone, .. } = ring.member(*number)?;
             let (name, id) = (members.name_of(*number), id.to_string());
-            Some(ZoneChange { name, id, from: zone.clone(), to: to.clone() })
+            Some(literal::ZoneChange { name, id, from: zone.clone(), to: to.clone() }.build())
         };
-        Some(PlacementInfo {
-            epoch: ring.epoch.0,
-            copy_rate: ring.copy_rate,
-            copies: ring.copies(),
-            previous: ring.placement.previous.clone(),
-            zones: counts.into_iter().map(zone).collect(),
-            zone_changes: ring.placement.next_zones.iter().filter_map(change).collect(),
-        })
+        Some(
+            literal::PlacementInfo {
+                epoch: ring.epoch.0,
+                copy_rate: ring.copy_rate,
+                copies: ring.copies(),
+                previous: ring.placement.previous.clone(),
+                zones: counts.into_iter().map(zone).collect(),
+                zone_changes: ring.placement.next_zones.iter().filter_map(change).collect(),
+            }
+            .build(),
+        )
     }
 }

@@ -12,7 +12,7 @@ use super::shares::{shares, slots_where};
 use super::zones::final_zone;
 use crate::ring::planner::ideal;
 use crate::ring::{
-    BucketPolicy, Level, Liveness, MemberNumber, Partition, Peer, Placement, Ring, Unserved, View,
+    Level, Liveness, MemberNumber, Partition, Peer, Placement, Ring, Unserved, View,
 };
 use crate::wire::gossip::DiskSpace;
 
@@ -150,7 +150,7 @@ pub(in crate::control) fn broken_policies(ring: &Ring) -> BTreeSet<BrokenPolicy>
         // Each count walks through all partitions, and many policies differ only in name and TTL.
         let mut counted = HashMap::new();
         for (pattern, policy) in &policies {
-            let policy = BucketPolicy { ttl_ms: None, ..*policy };
+            let policy = policy.changed(|it| it.ttl_ms = None);
             if *counted.entry(policy).or_insert_with(|| view.unserved(&policy))
                 != Unserved::default()
             {

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::times::{Expiry, Unit, signed};
+use super::times::{Expiry, Unit, conditions_of, signed};
 use crate::causality::Meta;
 use crate::key::Key;
 use crate::resp::parse::Arguments;
@@ -47,14 +47,14 @@ pub fn expire(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 }
 
 fn renew(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let (name, conditions) = (&arguments[0], Conditions::parse(&arguments[3..])?);
+    let (name, conditions) = (&arguments[0], conditions_of(&arguments[3..])?);
     let expiry = Unit::of_command(name).any_expiry(&arguments[2], name, settings.now_ms)?;
     change(settings, arguments, plan_expire, expiry, conditions)
 }
 
 /// The plan of [`expire`].
 pub fn plan_expire(settings: &Settings, arguments: &Arguments) -> PlanResult {
-    let (name, conditions) = (&arguments[0], Conditions::parse(&arguments[3..])?);
+    let (name, conditions) = (&arguments[0], conditions_of(&arguments[3..])?);
     let expiry = Unit::of_command(name).any_expiry(&arguments[2], name, settings.now_ms)?;
     let expiry = sent(expiry, settings);
     Plan::standard(settings, &arguments[1], Command::Expire { expiry, conditions })

@@ -245,7 +245,10 @@ mod tests {
         }
         let replicas = (1..=6).map(MemberNumber).collect();
         ring.partitions = vec![Partition::settled(Slot::FIRST, replicas)];
-        let policy = BucketPolicy { local, available, ..BucketPolicy::default() };
+        let policy = BucketPolicy::default().changed(|it| {
+            it.local = local;
+            it.available = available;
+        });
         ring.policies.set(&"default".parse().expect("a bucket"), Some(policy));
         Settings { switched_ring: Some((Arc::new(ring), MemberNumber(1))), ..Settings::new(1, 0) }
     }

@@ -189,32 +189,30 @@ pub fn getex_option(arguments: &[Bytes]) -> Result<Option<ExpiryOption>, Reply> 
     Ok(chosen)
 }
 
-impl Conditions {
-    /// Reads the options of `EXPIRE` and its relatives.
-    pub(super) fn parse(options: &[Bytes]) -> Result<Self, Reply> {
-        let mut all = Conditions::default();
-        for option in options {
-            match option.to_ascii_uppercase().as_slice() {
-                b"NX" => all.without_ttl = true,
-                b"XX" => all.with_ttl = true,
-                b"GT" => all.later = true,
-                b"LT" => all.earlier = true,
-                _ => {
-                    let option = String::from_utf8_lossy(option);
-                    return Err(Reply::error(format!("Unsupported option {option}")));
-                }
+/// Reads the options of `EXPIRE` and its relatives.
+pub(super) fn conditions_of(options: &[Bytes]) -> Result<Conditions, Reply> {
+    let mut all = Conditions::default();
+    for option in options {
+        match option.to_ascii_uppercase().as_slice() {
+            b"NX" => all.without_ttl = true,
+            b"XX" => all.with_ttl = true,
+            b"GT" => all.later = true,
+            b"LT" => all.earlier = true,
+            _ => {
+                let option = String::from_utf8_lossy(option);
+                return Err(Reply::error(format!("Unsupported option {option}")));
             }
         }
-        if all.without_ttl && (all.with_ttl || all.later || all.earlier) {
-            return Err(Reply::error(
-                "NX and XX, GT or LT options at the same time are not compatible",
-            ));
-        }
-        if all.later && all.earlier {
-            return Err(Reply::error("GT and LT options at the same time are not compatible"));
-        }
-        Ok(all)
     }
+    if all.without_ttl && (all.with_ttl || all.later || all.earlier) {
+        return Err(Reply::error(
+            "NX and XX, GT or LT options at the same time are not compatible",
+        ));
+    }
+    if all.later && all.earlier {
+        return Err(Reply::error("GT and LT options at the same time are not compatible"));
+    }
+    Ok(all)
 }
 
 #[cfg(test)]
@@ -270,7 +268,7 @@ mod tests {
             ("LT XX", [false, true, false, false]),
         ] {
             let words: Vec<Bytes> = options.split(' ').map(Bytes::from).collect();
-            let conditions = Conditions::parse(&words).unwrap();
+            let conditions = conditions_of(&words).unwrap();
             let cases = [(None, 5), (Some(5), 0), (Some(5), 5), (Some(5), 6)];
             assert_eq!(
                 cases.map(|(old, new)| conditions.hold(old, Some(new))),

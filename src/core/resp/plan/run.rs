@@ -13,7 +13,7 @@ use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, Watch, read, refusal};
 use crate::wire::{
     Action, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, FailureReason, GetReply, Request,
-    Response, Results, TRANSACTION_MEMBERS_MAX, Version,
+    Response, Results, TRANSACTION_MEMBERS_MAX, Version, literal,
 };
 
 /// The node removes many members in steps, and may take as long as it allows any request.
@@ -58,10 +58,11 @@ impl Run {
         let must_share = |it: &&Command| it.writes() || matches!(it, Command::Require { .. });
         let is_too_large = commands().filter(must_share).count() > 1
             && commands().map(Command::size).sum::<usize>() > COMMANDS_BYTES_MAX;
-        let reason = FailureReason::TransactionTooLarge {
+        let reason = literal::TransactionTooLarge {
             limit_members: TRANSACTION_MEMBERS_MAX,
             limit_bytes: COMMANDS_BYTES_MAX,
-        };
+        }
+        .build();
         // The request for a serial bucket has its own limit.
         let is_too_large = is_too_large && !calls[0].key.is_serial();
         let failure = is_too_large.then(|| (refusal(Response::Failure(reason)), calls.len()));
@@ -133,10 +134,11 @@ impl Run {
         let sent = self.pending.len();
         let Layout { commands, roles, .. } = Layout::of(&key, self.pending.iter(), settings);
         if commands.iter().map(Command::size).sum::<usize>() > COMMANDS_BYTES_MAX {
-            let reason = FailureReason::SerialTooLarge {
+            let reason = literal::SerialTooLarge {
                 limit_members: TRANSACTION_MEMBERS_MAX,
                 limit_bytes: COMMANDS_BYTES_MAX / 2,
-            };
+            }
+            .build();
             self.failure = Some((refusal(Response::Failure(reason)), sent));
             return then(self, settings);
         }

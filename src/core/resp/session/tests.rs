@@ -12,7 +12,7 @@ use crate::resp::{Batchable, CommandCounts};
 use crate::ring::Feature;
 use crate::ring::{BucketPolicy, MemberNumber, Ring};
 use crate::rings::{member, ring_of};
-use crate::wire::{self, Action, GetReply, Outcome, PutReply, Response, Source};
+use crate::wire::{self, Action, GetReply, Outcome, PutReply, Response, Source, literal};
 
 /// A session, its requests in flight, and the values that they read and write.
 struct Model {
@@ -170,7 +170,7 @@ fn a_run_of_writes_of_one_key_takes_two_requests() {
 #[test]
 fn a_bucket_with_history_gets_each_write_of_a_run() {
     let mut ring = ring_of((1..=3).map(member)).with_all_features();
-    let policy = BucketPolicy { history_ms: Some(60_000), ..BucketPolicy::default() };
+    let policy = BucketPolicy::default().changed(|it| it.history_ms = Some(60_000));
     ring.policies.set(&"default".parse().expect("a pattern"), Some(policy));
     let mut model = Model::new();
     model.session.settings.switched_ring = Some((Arc::new(ring), MemberNumber(1)));
@@ -364,7 +364,7 @@ fn a_command_is_one_request_and_a_read_and_a_write_only_if_that_is_refused() {
             panic!("{command} is no operation")
         };
         assert!(matches!(operation.action, Action::Commands(it) if it.is_read_and_write));
-        let refusal = wire::FailureReason::NoReplicaReachable { level: wire::Level::Quorum };
+        let refusal = literal::NoReplicaReachable { level: wire::Level::Quorum }.build();
         model.session.answer(
             number,
             Response::Failure(refusal),
@@ -380,7 +380,7 @@ fn a_command_is_one_request_and_a_read_and_a_write_only_if_that_is_refused() {
 fn a_keepttl_in_two_requests_is_marked_and_replaces_only_what_it_has_read() {
     let (mut model, _) = with_feature(Feature::Coordinator, false);
     model.send("SET k v KEEPTTL");
-    let refusal = wire::FailureReason::NoReplicaReachable { level: wire::Level::Quorum };
+    let refusal = literal::NoReplicaReachable { level: wire::Level::Quorum }.build();
     let Response::GetReply(reply) = got(Some("old".into())) else { panic!("no reply") };
     let reply = GetReply { context: "token".into(), ..reply };
     for answer in [Response::Failure(refusal), Response::GetReply(reply)] {

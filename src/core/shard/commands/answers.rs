@@ -12,7 +12,7 @@ use crate::shard::replies::ReplyTo;
 use crate::types::DataType;
 use crate::wire::{
     CommandResult, Description, FailureReason, GetReply, Outcome, PutReply, Read, Request,
-    Response, Results, Source,
+    Response, Results, Source, literal,
 };
 
 /// The answer of a write that is done, or of one whose outcome is unknown.
@@ -220,7 +220,7 @@ impl Coordinator<'_> {
                         return self.read_plain(request.reply_to, group, *plain);
                     }
                     (None, Some(data_type)) => {
-                        Response::Failure(FailureReason::WrongType { data_type })
+                        Response::Failure(literal::WrongType { data_type }.build())
                     }
                 }
             }

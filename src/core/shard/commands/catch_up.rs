@@ -12,7 +12,7 @@ use super::Coordinator;
 use super::group::{Group, Stage};
 use crate::ring::{MemberNumber, Slot, View};
 use crate::rules::{Rule, holds};
-use crate::wire::FailureReason;
+use crate::wire::{FailureReason, literal};
 
 /// How long a group waits for writes in flight before it pulls the slot.
 const IN_FLIGHT_WAIT: Duration = Duration::from_millis(2);
@@ -64,7 +64,7 @@ impl Coordinator<'_> {
                 return self.fail_group(
                     id,
                     group,
-                    &FailureReason::TooFewAnswers { answered, needed, catching_up: 1 },
+                    &literal::TooFewAnswers { answered, needed, catching_up: 1 }.build(),
                 );
             }
             (group.survey.answered, group.survey.is_majority) = ((answered, needed), false);

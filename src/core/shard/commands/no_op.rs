@@ -17,7 +17,7 @@ use crate::shard::in_flight::typed::{Agreement, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::quorum::zones::replicas_needed;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{Command, CommandResult, Commands, FailureReason, Level};
+use crate::wire::{Command, CommandResult, Commands, FailureReason, Level, literal};
 
 /// Whether it depends on the key's content that a command writes all that it names.
 fn is_conditional(command: &Command) -> bool {
@@ -125,6 +125,6 @@ impl Coordinator<'_> {
         if answered >= needed || group.terms.options.available || !holds(Rule::NoBlindRemoval) {
             return Ok(());
         }
-        Err(FailureReason::TooFewAnswers { answered, needed, catching_up: 0 })
+        Err(literal::TooFewAnswers { answered, needed, catching_up: 0 }.build())
     }
 }

@@ -15,7 +15,7 @@ use crate::shard::replies::ReplyTo;
 use crate::types::DataType;
 use crate::wire::{
     Basis, Command, CommandError, CommandResult, Condition, FailureReason, GetReply, Level,
-    Options, PutReply, Read, Renew, Response, Write,
+    Options, PutReply, Read, Renew, Response, Write, literal,
 };
 
 impl Coordinator<'_> {
@@ -83,7 +83,7 @@ pub(super) fn read(mut results: Vec<CommandResult>, (answered, needed): (u8, u8)
         None | Some(DataType::String) => {
             Response::GetReply(GetReply { answered, needed, ..state.into_reply() })
         }
-        Some(data_type) => Response::Failure(FailureReason::WrongType { data_type }),
+        Some(data_type) => Response::Failure(literal::WrongType { data_type }.build()),
     }
 }
 

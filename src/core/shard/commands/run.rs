@@ -18,7 +18,7 @@ use crate::shard::in_flight::typed::{ReplyForm, Survey, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
 use crate::wire::{
-    Command, FailureCode, FailureReason, HistoryCommand, Level, Options, Outcome, Response,
+    Command, FailureCode, FailureReason, HistoryCommand, Level, Options, Outcome, Response, literal,
 };
 
 /// The pause between two steps of a request that writes nothing, in which other keys are served.
@@ -189,11 +189,9 @@ impl Coordinator<'_> {
         if !job.has_begun && job.request.deadline <= self.core.now.elapsed {
             let (answered, needed) = group.survey.answered;
             let (answered, needed) = (answered.min(needed.saturating_sub(1)).into(), needed.into());
-            return Ending::Failed(FailureReason::TooFewAnswers {
-                answered,
-                needed,
-                catching_up: 0,
-            });
+            return Ending::Failed(
+                literal::TooFewAnswers { answered, needed, catching_up: 0 }.build(),
+            );
         }
         // A node that is restored from a backup may have a ring with a shorter period, or with none.
         if job.request.commands.history() == Some(&HistoryCommand::Sweep)
@@ -353,11 +351,14 @@ impl Coordinator<'_> {
     fn ending_after(&self, stop: Stop) -> Ending {
         match stop {
             Stop::Pause | Stop::Cold => Ending::Paused,
-            Stop::Unreadable(dot) => Ending::Failed(FailureReason::CorruptValue { dot }),
-            Stop::TooLarge => Ending::Failed(FailureReason::TransactionTooLarge {
-                limit_members: self.core.config.members_per_transaction,
-                limit_bytes: self.core.config.frame_values_max as usize,
-            }),
+            Stop::Unreadable(dot) => Ending::Failed(literal::CorruptValue { dot }.build()),
+            Stop::TooLarge => Ending::Failed(
+                literal::TransactionTooLarge {
+                    limit_members: self.core.config.members_per_transaction,
+                    limit_bytes: self.core.config.frame_values_max as usize,
+                }
+                .build(),
+            ),
             Stop::Script(_) | Stop::Undeleted | Stop::Locked => {
                 unreachable!("only a serial request stops like this")
             }
@@ -453,7 +454,7 @@ impl Coordinator<'_> {
                 scheduling_fault(&format!("a group gets no such answer while {stage:?}"));
                 self.end_survey(group.token, id);
                 let reason =
-                    FailureReason::TooFewAnswers { answered: 0, needed: 1, catching_up: 0 };
+                    literal::TooFewAnswers { answered: 0, needed: 1, catching_up: 0 }.build();
                 self.fail_group(id, group, &reason);
             }
         }

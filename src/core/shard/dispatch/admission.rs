@@ -22,7 +22,7 @@ use crate::shard::watch::WatchTerms;
 use crate::wire::{
     self, Action, Basis, ClusterRequest, Commands, Decline, FailureReason, Header, KeyBounds,
     KeyQuery, Keyed, Kind, PeerMessage, Put, Question, Request, Requirement, SideEffect, Watch,
-    Write,
+    Write, literal,
 };
 
 impl Shard {
@@ -57,11 +57,9 @@ impl Shard {
             || unsynced >= self.core.config.unsynced_max
         {
             self.core.metrics.overloads += 1;
-            return Err(FailureReason::InFlightLimit {
-                requests,
-                bytes: held,
-                awaiting_fsync: unsynced,
-            });
+            return Err(
+                literal::InFlightLimit { requests, bytes: held, awaiting_fsync: unsynced }.build()
+            );
         }
         if !self.is_below_request_limit(requests) {
             self.core.metrics.overloads += 1;

@@ -18,7 +18,7 @@ use crate::shard::in_flight::loads::{Load, Values};
 use crate::shard::repair::read_repair::send_repairs;
 use crate::shard::replies::ReplyTo;
 use crate::storage::ValuePointer;
-use crate::wire::{Decline, FailureCode, FailureReason, Level, PeerMessage, Request};
+use crate::wire::{Decline, FailureCode, FailureReason, Level, PeerMessage, Request, literal};
 
 impl Shard {
     /// Runs the queued continuations, and those that they queue, until none is left.
@@ -200,7 +200,7 @@ impl Shard {
             | Request::Operation(_)
             | Request::Question(_)
             | Request::Cluster(_) => {
-                let reason = failure.unwrap_or(FailureReason::NoReplicaReachable { level });
+                let reason = failure.unwrap_or(literal::NoReplicaReachable { level }.build());
                 self.core.refuse(reply_to, token, reason);
             }
         }

@@ -118,6 +118,7 @@ impl Execution<'_> {
                 self.data_type().is_none_or(|it| it == DataType::String)
                     && self.entry(self.key).dots().all(|dot| seen.contains(dot))
             }
+            _ => unreachable!("a node knows each condition that it can decode"),
         })
     }
 

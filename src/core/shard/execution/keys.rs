@@ -7,7 +7,7 @@ use crate::causality::{Delta, Dot, Entry, Meta, Value, later};
 use crate::key::Key;
 use crate::storage::ValuePointer;
 use crate::types::{DataType, KeptTtl, Section, Subkey};
-use crate::wire::{CommandResult, Conditions, Description, Expiry};
+use crate::wire::{CommandResult, Conditions, Description, Expiry, literal};
 
 impl Execution<'_> {
     pub(super) fn describe(&mut self) -> Result<Option<Description>, Stop> {
@@ -15,13 +15,16 @@ impl Execution<'_> {
         let members = self.member_count(data_type);
         let is_counter = data_type == DataType::String && members > 0;
         let expires_at = self.deadline()?.flatten();
-        Ok(Some(Description {
-            data_type,
-            members: members.max(1),
-            is_counter,
-            is_list: self.is_list(),
-            expires_at,
-        }))
+        Ok(Some(
+            literal::Description {
+                data_type,
+                members: members.max(1),
+                is_counter,
+                is_list: self.is_list(),
+                expires_at,
+            }
+            .build(),
+        ))
     }
 
     /// The deadline that an expiry stands for, given the key's `current` one. A TTL starts after

@@ -5,7 +5,7 @@
 
 use super::{Execution, Progress, Stop};
 use crate::types::DataType;
-use crate::wire::{CommandError, CommandResult, Expiry, LeaseCommand, LeaseInfo, StoredLease};
+use crate::wire::{CommandError, CommandResult, Expiry, LeaseCommand, StoredLease, literal};
 
 impl Execution<'_> {
     pub(super) fn lease(&mut self, command: &LeaseCommand) -> Result<CommandResult, Stop> {
@@ -31,7 +31,9 @@ impl Execution<'_> {
         let now_ms = self.core.now.wall_ms;
         let remaining_ms = self.deadline()?.flatten().map(|at| at.saturating_sub(now_ms));
         let lease = self.stored_lease()?;
-        let lease = lease.map(|it| LeaseInfo { fence: it.fence, holder: it.holder, remaining_ms });
+        let lease = lease.map(|it| {
+            literal::LeaseInfo { fence: it.fence, holder: it.holder, remaining_ms }.build()
+        });
         Ok(CommandResult::Lease { is_done, lease })
     }
 

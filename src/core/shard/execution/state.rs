@@ -8,7 +8,7 @@ use super::{Execution, Stop};
 use crate::causality::{Dot, DotSet, Value, as_shown};
 use crate::shard::local_replica::written::written_with;
 use crate::types::{DataType, Section, Subkey};
-use crate::wire::{KeyState, ShownValue, Version};
+use crate::wire::{KeyState, ShownValue, Version, literal};
 
 /// How many entries are allowed for each member: it has one for each node that has incremented it.
 const ENTRIES_PER_MEMBER_MAX: u64 = 16;
@@ -54,13 +54,16 @@ impl Execution<'_> {
         let retired = self.core.store.retired();
         let latest =
             cell.contributions(retired).into_iter().max_by_key(|it| (it.written_at, it.dot));
-        Ok(latest.zip(cell.content(retired)).map(|(latest, total)| ShownValue {
-            dot: latest.dot,
-            bytes: total.into_bytes(),
-            writer: latest.writer,
-            written_at: latest.written_at,
-            expires_at,
-            imitates_lease: false,
+        Ok(latest.zip(cell.content(retired)).map(|(latest, total)| {
+            literal::ShownValue {
+                dot: latest.dot,
+                bytes: total.into_bytes(),
+                writer: latest.writer,
+                written_at: latest.written_at,
+                expires_at,
+                imitates_lease: false,
+            }
+            .build()
         }))
     }
 

@@ -34,11 +34,12 @@ impl RejectionCache {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wire::literal;
 
     #[test]
     fn the_body_follows_the_reason_and_the_protocol() {
         let limit =
-            |requests| FailureReason::InFlightLimit { requests, bytes: 0, awaiting_fsync: 0 };
+            |requests| literal::InFlightLimit { requests, bytes: 0, awaiting_fsync: 0 }.build();
         let busy = || FailureReason::Overloaded;
         let mut cache = RejectionCache::default();
         for (reason, protocol) in

@@ -17,7 +17,7 @@ use crate::shard::core::Core;
 use crate::shard::in_flight::typed::timeout_ms;
 use crate::shard::quorum::zones::{replicas_in_scope, replicas_needed};
 use crate::shard::replies::{Head, ReplyTo};
-use crate::wire::{Action, FailureReason, Request};
+use crate::wire::{Action, Request, literal};
 
 /// The interval at which the requests that are held back are looked at again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -114,7 +114,7 @@ impl Reconnect {
             core.refuse(
                 admitted.reply_to,
                 token,
-                FailureReason::NoReplicaReachable { level: keyed.level },
+                literal::NoReplicaReachable { level: keyed.level }.build(),
             );
             return None;
         }

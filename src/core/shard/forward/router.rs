@@ -20,7 +20,7 @@ use crate::shard::in_flight::client_routes::ClientKey;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::typed::timeout_ms;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{FailureReason, Request};
+use crate::wire::{Request, literal};
 
 /// The interval at which the requests that are held back are looked at again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -82,7 +82,7 @@ impl Router {
         let now = core.now.elapsed;
         let timeout = core.config.timeout(keyed.timeout_ms);
         if now >= arrived + timeout {
-            let reason = FailureReason::NoReplicaReachable { level: keyed.level };
+            let reason = literal::NoReplicaReachable { level: keyed.level }.build();
             return core.refuse(ReplyTo::Client(origin), token, reason);
         }
         // A request with a short timeout cannot wait until a replica counts as silent.

@@ -15,7 +15,7 @@ use crate::shard::in_flight::loads::Values;
 use crate::shard::local_replica::written::{without_hidden, written_with};
 use crate::shard::quorum::zones;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{FailureReason, GetReply, Read, Response, Source};
+use crate::wire::{FailureReason, GetReply, Read, Response, Source, literal};
 
 /// Starts to answer a read from this node's hints of the key.
 pub(in crate::shard) fn get_from_hints(
@@ -78,7 +78,7 @@ pub(in crate::shard) fn reply_from_hints(
     let is_unknown = values.is_empty() && omitted == 0 && !has_delete;
     // Without any value the hints are only renewals, which tell no read anything.
     if is_unknown && (options.available || total == 0) && holds(Rule::AbsenceIsKnown) {
-        return core.refuse(reply_to, token, FailureReason::NoReplicaReachable { level });
+        return core.refuse(reply_to, token, literal::NoReplicaReachable { level }.build());
     }
     let view = core.view.as_ref().expect("admitted only with a ring");
     let needed = zones::needed(view, token.slot(), level, options);

@@ -48,7 +48,7 @@ use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::storage::{Batch, ValuePointer, VictimSegments};
-use crate::wire::{FailureReason, Fetched, GetRef, Level, Options, Read, Source};
+use crate::wire::{FailureReason, Fetched, GetRef, Level, Options, Read, Source, literal};
 
 use answer::{Readiness, fail_get, readiness, reply_get};
 use expired::{ExpiryState, ExpiryVerdict};
@@ -274,12 +274,13 @@ impl Gets {
         // A read that cannot meet its level is refused at once. Level one always goes ahead,
         // because even a replica that is catching up may answer it.
         if needed > counting.max(1) && !soon_enough && !options.available {
-            let reason = FailureReason::TooFewReplicasForRead {
+            let reason = literal::TooFewReplicasForRead {
                 level: get.level,
                 needed,
                 reachable: up,
                 catching_up: counting < up,
-            };
+            }
+            .build();
             return core.refuse(reply_to, token, reason);
         }
         let answering = readers_in_scope(view, slot, options);
@@ -567,7 +568,7 @@ impl Gets {
                 }
                 Readiness::Unavailable(dot) if get.untried.is_empty() && get.pending.is_empty() => {
                     // The value is live, so a reply without it would look like a delete.
-                    fail_get(core, &mut get, FailureReason::CorruptValue { dot });
+                    fail_get(core, &mut get, literal::CorruptValue { dot }.build());
                 }
                 Readiness::Unavailable(_) => fetch_from_next(core, id, &mut get),
             }
@@ -587,11 +588,12 @@ impl Gets {
         }
         // The read is unanswered, and no further answer can arrive.
         if get.reply_to.is_some() {
-            let reason = FailureReason::TooFewAnswers {
+            let reason = literal::TooFewAnswers {
                 answered: get.counted(),
                 needed: get.needed,
                 catching_up: get.recovering.len(),
-            };
+            }
+            .build();
             fail_get(core, &mut get, reason);
         }
         self.waiting.remove(id);

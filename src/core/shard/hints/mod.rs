@@ -29,7 +29,9 @@ use crate::rules::{Rule, holds};
 use crate::shard::flow_control::copy_flow::RateLimit;
 use crate::shard::flow_control::window::Window;
 use crate::storage::{HintHead, HintId, ValuePointer};
-use crate::wire::{Decline, FailureReason, KeepHint, PeerMessage, Put, Store, StoreReason};
+use crate::wire::{
+    Decline, FailureReason, KeepHint, PeerMessage, Put, Store, StoreReason, literal,
+};
 
 use index::{HINT_OVERHEAD, hint_bytes};
 
@@ -161,7 +163,7 @@ impl Hints {
         if self.bytes() + each * replicas as u64 <= core.config.hint_bytes_max {
             return Ok(());
         }
-        Err(FailureReason::HintsFull { bytes: self.bytes() })
+        Err(literal::HintsFull { bytes: self.bytes() }.build())
     }
 
     /// Stores a delta as a hint for the replica `owed_to`, and removes the hints that it

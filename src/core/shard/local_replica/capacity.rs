@@ -9,7 +9,7 @@ use crate::causality::{Delta, Value};
 use crate::key::Key;
 use crate::ring::Token;
 use crate::shard::core::Core;
-use crate::wire::{Decline, FailureReason};
+use crate::wire::{Decline, FailureReason, literal};
 
 /// An estimate of a record's bytes besides its key and values, if its contexts are small.
 const RECORD_BYTES: u64 = 512;
@@ -22,10 +22,10 @@ impl Core {
         brings_values: bool,
     ) -> Result<(), FailureReason> {
         if let Some(why) = self.store.poisoned() {
-            return Err(FailureReason::DiskFailed { cause: why.to_owned() });
+            return Err(literal::DiskFailed { cause: why.to_owned() }.build());
         }
         if let Some(why) = self.why_full(bytes, brings_values) {
-            return Err(FailureReason::DiskFull { cause: why.to_owned() });
+            return Err(literal::DiskFull { cause: why.to_owned() }.build());
         }
         Ok(())
     }
@@ -43,10 +43,11 @@ impl Core {
         if !self.refuses_new_keys() {
             return Err(FailureReason::Overloaded);
         }
-        Err(FailureReason::KeyMemoryFull {
+        Err(literal::KeyMemoryFull {
             keys: self.store.key_count(),
             limit_bytes: self.config.key_memory_max,
-        })
+        }
+        .build())
     }
 
     fn lacks_key_memory(&self, key: &Key) -> bool {

@@ -63,8 +63,8 @@ use crate::key::Key;
 use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::rules::{Rule, holds};
 use crate::wire::{
-    Basis, FailureReason, Level, Options, Outcome, Put, PutReply, Response, StoreReason, Write,
-    WriteBatch,
+    Basis, Level, Options, Outcome, Put, PutReply, Response, StoreReason, Write, WriteBatch,
+    literal,
 };
 
 use context::context_after;
@@ -238,7 +238,7 @@ impl Puts {
                 core.refuse(
                     reply_to,
                     token,
-                    FailureReason::NoReplicaReachable { level: write.put.level },
+                    literal::NoReplicaReachable { level: write.put.level }.build(),
                 );
             }
             Ok(plan) => {
@@ -620,7 +620,7 @@ impl Puts {
             if !holds(Rule::UnknownIsSaid) {
                 self.waiting.remove(id);
                 let needed = put.acks.needed().into();
-                let reason = FailureReason::TooFewAnswers { answered: 0, needed, catching_up: 0 };
+                let reason = literal::TooFewAnswers { answered: 0, needed, catching_up: 0 }.build();
                 return core.refuse(reply_to, put.token, reason);
             }
         }

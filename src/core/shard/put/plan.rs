@@ -12,7 +12,7 @@ use crate::shard::core::Core;
 use crate::shard::hints::Hints;
 use crate::shard::quorum::zones::{is_in_scope, replicas_in_scope, replicas_needed};
 use crate::wire::WriteBatch;
-use crate::wire::{Basis, FailureReason, Put, Write};
+use crate::wire::{Basis, FailureReason, Put, Write, literal};
 
 /// A write that has passed all checks.
 pub(super) struct Plan {
@@ -41,10 +41,11 @@ pub(super) fn plan_put(
     let view = core.view.as_ref().expect("admitted only with a ring");
     let token = Token::of(&put.key);
     if value_bytes(put) > VALUE_BYTES_MAX {
-        return Err(FailureReason::ValueTooLarge {
+        return Err(literal::ValueTooLarge {
             bytes: value_bytes(put),
             limit_bytes: VALUE_BYTES_MAX,
-        });
+        }
+        .build());
     }
     // A node that is no replica stores the write once for each replica, as hints.
     let replica = view.is_replica(token.slot());
@@ -117,13 +118,8 @@ fn needed_for_put(view: &View, token: Token, write: &Write) -> Result<usize, Fai
     }
     // Failing here, before a dot is minted, lets the client know that nothing was written.
     let (level, strict) = (put.level, put.strict);
-    Err(FailureReason::TooFewReplicasForWrite {
-        level,
-        needed,
-        reachable: replicas,
-        fallbacks,
-        strict,
-    })
+    Err(literal::TooFewReplicasForWrite { level, needed, reachable: replicas, fallbacks, strict }
+        .build())
 }
 
 /// Returns the causal context of a new write: the dots that it replaces.
@@ -168,5 +164,5 @@ fn check_siblings(
     if after <= core.config.siblings_max || after <= dots.len() {
         return Ok(());
     }
-    Err(FailureReason::TooManySiblings { siblings: dots.len(), limit: core.config.siblings_max })
+    Err(literal::TooManySiblings { siblings: dots.len(), limit: core.config.siblings_max }.build())
 }

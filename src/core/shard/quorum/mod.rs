@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use crate::ring::MemberNumber;
 use crate::rules::{Rule, holds};
-use crate::wire::{FailureReason, Level};
+use crate::wire::{FailureReason, Level, literal};
 
 /// Returns how many of a key's replicas a level needs, or a failure if the key has too few.
 pub(super) fn replicas_needed(level: Level, replicas: usize) -> Result<usize, FailureReason> {
@@ -23,7 +23,7 @@ pub(super) fn replicas_needed(level: Level, replicas: usize) -> Result<usize, Fa
     if (1..=replicas).contains(&needed) {
         return Ok(needed);
     }
-    Err(FailureReason::LevelTooHigh { level, needed, replicas })
+    Err(literal::LevelTooHigh { level, needed, replicas }.build())
 }
 
 /// The acknowledgements of one write.

@@ -10,7 +10,7 @@ use crate::ring::{MemberNumber, Slot, View};
 use crate::rules::{Rule, holds};
 use crate::shard::flow_control::slow_peers::SlowPeers;
 use crate::shard::quorum;
-use crate::wire::{FailureReason, Level, Options};
+use crate::wire::{FailureReason, Level, Options, literal};
 
 /// Whether a member's answer may count for a request that this node coordinates.
 pub(in crate::shard) fn is_in_scope(view: &View, options: Options, member: MemberNumber) -> bool {
@@ -51,7 +51,7 @@ pub(in crate::shard) fn replicas_needed(
         return Ok(needed);
     }
     let zone = view.zone_of(view.me).unwrap_or_default().to_owned();
-    Err(FailureReason::TooFewReplicasInZone { zone, level, needed, replicas })
+    Err(literal::TooFewReplicasInZone { zone, level, needed, replicas }.build())
 }
 
 /// Moves the members of this node's zone to the front, and otherwise keeps the order. Without a

@@ -76,8 +76,12 @@ fn history(seed: u64) -> (Vec<String>, u64) {
     let nodes = plan.nodes;
     if seed % 3 == 2 {
         let (read_level, write_level, ttl_ms) = (Level::One, Level::All, Some(5_000));
-        let policy =
-            BucketPolicy { read_level, write_level, strict: true, ttl_ms, ..Default::default() };
+        let policy = BucketPolicy::default().changed(|it| {
+            it.read_level = read_level;
+            it.write_level = write_level;
+            it.strict = true;
+            it.ttl_ms = ttl_ms;
+        });
         plan.policies.set(&"def*".parse().expect("a prefix"), Some(policy));
     }
     let mut cluster = Cluster::new(plan);

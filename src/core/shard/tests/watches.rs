@@ -12,7 +12,7 @@ use crate::shard::{Event, Metrics, Origin, ShardConfig};
 use crate::types::{Content, DataType};
 use crate::wire::{
     Action, Basis, Command, Commands, FailureReason, Frame, Increment, KeyState, Level, Operation,
-    Put, Request, Response, Ttl, Version, Watch, Watched, Write,
+    Put, Request, Response, Ttl, Version, Watch, Watched, Write, literal,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -175,7 +175,7 @@ fn counters_and_collections_are_watched_up_to_their_limit() {
     }
     let id = world.watch(4, &watch);
     world.run(3, "k", add("d"));
-    let refusal = Response::Failure(FailureReason::TooLargeToWatch { limit_members: 3 });
+    let refusal = Response::Failure(literal::TooLargeToWatch { limit_members: 3 }.build());
     assert_eq!(world.reply(id), Some(&refusal));
 }
 

@@ -13,7 +13,7 @@ use crate::shard::core::Core;
 use crate::shard::replies::ReplyTo;
 use crate::wire::{
     Attempt, Command, CommandResult, Commands, FailureReason, Outcome, PutReply, Response, Results,
-    SlotPart,
+    SlotPart, literal,
 };
 
 /// What a transaction waits for.
@@ -118,8 +118,9 @@ impl Transaction {
         }
         self.locked.push(at);
         let limit_members = core.config.members_per_transaction;
-        (self.answer_bytes > limit_bytes)
-            .then_some(Abort::Refused(FailureReason::SerialTooLarge { limit_members, limit_bytes }))
+        (self.answer_bytes > limit_bytes).then_some(Abort::Refused(
+            literal::SerialTooLarge { limit_members, limit_bytes }.build(),
+        ))
     }
 
     /// Notes that a part is committed, and takes over the versions that its commit has told.

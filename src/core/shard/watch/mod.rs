@@ -30,6 +30,7 @@ use crate::ring::{Token, View};
 use crate::shard::in_flight::fault::scheduling_fault;
 use crate::wire::{
     Action, FailureReason, Level, Operation, Options, Request, Response, Version, Watch, Watched,
+    literal,
 };
 
 /// What the watchers that share reads have in common.
@@ -239,7 +240,7 @@ impl Shard {
             Activity::Idle | Activity::Queued => FailureReason::Overloaded,
             Activity::Reading { .. } => {
                 let answered = needed.saturating_sub(1).min(1);
-                FailureReason::TooFewAnswers { answered, needed, catching_up: 0 }
+                literal::TooFewAnswers { answered, needed, catching_up: 0 }.build()
             }
         }
     }

@@ -15,6 +15,7 @@ use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
 use crate::shard::replies::ReplyTo;
 use crate::wire::{
     Command, CommandResult, FailureReason, KeyState, Response, Results, WAIT_MS_MAX, Watched,
+    literal,
 };
 
 /// The most reads of watched keys in flight.
@@ -108,7 +109,7 @@ impl Shard {
                 Some(CommandResult::State(state)) if state.version.is_some() => {
                     Ok((*state, is_short))
                 }
-                _ => Err(FailureReason::TooLargeToWatch { limit_members }),
+                _ => Err(literal::TooLargeToWatch { limit_members }.build()),
             },
             Response::Failure(FailureReason::TransactionTooLarge { .. }) => {
                 let problem = "the conflicting values of the key do not fit into one".to_owned();

@@ -149,7 +149,7 @@ fn a_node_that_cannot_serve_names_no_primary() {
 
     let mut ring = ring("aaa", 3);
     for available in [false, true] {
-        let policy = ring::BucketPolicy { available, ..Default::default() };
+        let policy = ring::BucketPolicy::default().changed(|it| it.available = available);
         ring.policies.set(&"default".parse().expect("a name"), Some(policy));
         assert_eq!(seen(&ring, 2, &[1, 3]).is_cut_off, !available);
     }
@@ -158,11 +158,11 @@ fn a_node_that_cannot_serve_names_no_primary() {
 #[test]
 fn a_minority_names_a_primary_only_if_it_serves_the_default_bucket() {
     let plain = ring::BucketPolicy::default();
-    let available = ring::BucketPolicy { available: true, ..plain };
+    let available = plain.changed(|it| it.available = true);
     for (bucket, policy, is_cut_off) in [
         ("default", plain, true),
-        ("default", ring::BucketPolicy { read_level: ring::Level::One, ..plain }, true),
-        ("default", ring::BucketPolicy { local: true, ..plain }, false),
+        ("default", plain.changed(|it| it.read_level = ring::Level::One), true),
+        ("default", plain.changed(|it| it.local = true), false),
         ("default", available, false),
         ("*", available, false),
         ("carts", available, true),
@@ -176,8 +176,8 @@ fn a_minority_names_a_primary_only_if_it_serves_the_default_bucket() {
 #[test]
 fn a_node_that_is_cut_off_names_itself_only_for_the_buckets_that_it_serves() {
     let mut ring = ring("aaa", 3);
-    let available = ring::BucketPolicy { available: true, ..Default::default() };
-    let local = ring::BucketPolicy { local: true, ..Default::default() };
+    let available = ring::BucketPolicy::default().changed(|it| it.available = true);
+    let local = ring::BucketPolicy::default().changed(|it| it.local = true);
     for (pattern, policy) in [("carts", available), ("cache-*", available), ("orders", local)] {
         ring.policies.set(&pattern.parse().expect("a pattern"), Some(policy));
     }

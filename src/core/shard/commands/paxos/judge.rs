@@ -10,7 +10,7 @@ use crate::shard::commands::Coordinator;
 use crate::shard::commands::group::{Group, Job};
 use crate::shard::execution::{Draft, Execution, Stop};
 use crate::types::EXPIRY_WRITER;
-use crate::wire::{Command, Commands, FailureReason, Level};
+use crate::wire::{Command, Commands, FailureReason, Level, literal};
 
 /// The failure of a request that has not been in a decision before its deadline.
 pub(super) const NO_TURN: FailureReason = FailureReason::SerialNotDecided;
@@ -75,7 +75,7 @@ impl Coordinator<'_> {
         let time = (self.core.now.wall_ms, None);
         let execution = Execution::new(self.core, (Token::of(key), key), &commands, time, draft);
         match execution.waiting_at(group.token).run_deletion() {
-            Err(Stop::Unreadable(dot)) => Some(FailureReason::CorruptValue { dot }),
+            Err(Stop::Unreadable(dot)) => Some(literal::CorruptValue { dot }.build()),
             // The request has ended the collection itself.
             Ok(false) => Some(self.too_large()),
             Ok(true) | Err(_) => None,
@@ -89,10 +89,11 @@ impl Coordinator<'_> {
     }
 
     fn too_large(&self) -> FailureReason {
-        FailureReason::SerialTooLarge {
+        literal::SerialTooLarge {
             limit_members: self.core.config.members_per_transaction,
             limit_bytes: self.decision_bytes_max(),
         }
+        .build()
     }
 
     /// A scratch copy of the group's key to which `actor` has made these changes.
@@ -155,9 +156,9 @@ impl Coordinator<'_> {
         }
         job.results = results.map_err(|stop| match stop {
             Stop::Pause | Stop::Cold | Stop::Undeleted | Stop::Locked => None,
-            Stop::Unreadable(dot) => Some(FailureReason::CorruptValue { dot }),
+            Stop::Unreadable(dot) => Some(literal::CorruptValue { dot }.build()),
             Stop::TooLarge => Some(too_large.clone()),
-            Stop::Script(cause) => Some(FailureReason::ScriptAbandoned { cause }),
+            Stop::Script(cause) => Some(literal::ScriptAbandoned { cause }.build()),
             Stop::Error(_) => unreachable!("the error of a command is its result"),
         })?;
         if draft.bytes() > self.decision_bytes_max() as u64 {

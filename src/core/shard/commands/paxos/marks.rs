@@ -16,7 +16,7 @@ use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
 use crate::types::Subkey;
-use crate::wire::{FailureReason, Level, Mark, Options, WriteBatch};
+use crate::wire::{FailureReason, Level, Mark, Options, WriteBatch, literal};
 
 /// Marks that have not changed for this long have been left by their coordinator.
 const LEFT_AFTER: Duration = Duration::from_secs(2);
@@ -42,7 +42,7 @@ impl Core {
         let mut marks = Vec::new();
         for &(dot, pointer) in self.local_entry(slot, &key).values() {
             let bytes = self.read_mark(&key, (dot, pointer));
-            let bytes = bytes.map_err(|dot| FailureReason::CorruptValue { dot })?;
+            let bytes = bytes.map_err(|dot| literal::CorruptValue { dot }.build())?;
             marks.push((dot, bytes.and_then(|it| Mark::decode(&it).ok())));
         }
         Ok(marks)

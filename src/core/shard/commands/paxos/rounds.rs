@@ -20,7 +20,9 @@ use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::in_flight::typed::{Survey, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{Ballot, Command, FailureReason, Level, Mark, Options, StoreReason, WriteBatch};
+use crate::wire::{
+    Ballot, Command, FailureReason, Level, Mark, Options, StoreReason, WriteBatch, literal,
+};
 
 /// The least time that a coordinator gives a rival to finish its turn.
 const PATIENCE_MIN: Duration = Duration::from_millis(25);
@@ -390,7 +392,7 @@ impl Coordinator<'_> {
         let plan = match plan {
             Ok(plan) => plan,
             Err(FailureReason::TooFewReplicasForWrite { needed, reachable, .. }) => {
-                return Err(Box::new((group, FailureReason::NoMajority { needed, reachable })));
+                return Err(Box::new((group, literal::NoMajority { needed, reachable }.build())));
             }
             Err(reason) => return Err(Box::new((group, reason))),
         };

@@ -5,7 +5,7 @@ use crate::causality::{Dot, Renewals, Value, as_shown};
 use crate::key::Key;
 use crate::shard::execution::{Execution, Stop};
 use crate::types::{Subject, VersionName};
-use crate::wire::{Ancestry, HistoryError, ShownValue};
+use crate::wire::{Ancestry, HistoryError, ShownValue, literal};
 
 /// Values with their dots.
 type Values = Vec<(Dot, Value)>;
@@ -73,11 +73,12 @@ impl Execution<'_> {
         }
         self.trace(tracing)?;
         let mut found = std::mem::take(&mut tracing.found).into_iter().map(|it| it.map(shown));
-        Ok(Ancestry {
+        Ok(literal::Ancestry {
             siblings: shown(tracing.siblings.take().expect("they were read")),
             ancestors: found.next().flatten(),
             merge_bases: found.collect(),
-        })
+        }
+        .build())
     }
 
     /// Continues a search that has begun to its end.

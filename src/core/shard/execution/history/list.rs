@@ -10,7 +10,9 @@ use crate::causality::{Dot, Value};
 use crate::key::Key;
 use crate::shard::execution::{Execution, Stop};
 use crate::types::{Cell, Content, DataType, Part, Run, Subkey, VersionName, renewal_in_version};
-use crate::wire::{HISTORY_ITEM_OVERHEAD, KeyVersion, VersionPage, VersionPlace, WriteKind};
+use crate::wire::{
+    HISTORY_ITEM_OVERHEAD, KeyVersion, VersionPage, VersionPlace, WriteKind, literal,
+};
 
 /// The most versions of a page.
 const VERSIONS_MAX: u32 = 1_000;
@@ -113,8 +115,9 @@ impl Execution<'_> {
             .page
             .next
             .filter(|_| !listing.selected.is_empty() || listing.taken > listing.limit);
-        let first_readable = self.retention()?.first_readable(self.core.now.wall_ms);
-        Ok(VersionPage { next, first_readable, ..std::mem::take(&mut listing.page) })
+        listing.page.first_readable = self.retention()?.first_readable(self.core.now.wall_ms);
+        listing.page.next = next;
+        Ok(std::mem::take(&mut listing.page))
     }
 
     /// The newest earlier version of a subject that the writer of this one had seen.
@@ -166,7 +169,7 @@ impl Execution<'_> {
             Content::Bytes(bytes) => Content::Bytes(bytes.slice(..bytes.len().min(most))),
             score @ Content::Score(_) => score,
         };
-        KeyVersion {
+        literal::KeyVersion {
             place: VersionPlace { written_at: name.stamp, dot: name.dot },
             kind,
             member,
@@ -177,5 +180,6 @@ impl Execution<'_> {
             expires_at,
             is_live: kind != WriteKind::Delete && self.core.is_live((self.token, self.key), name),
         }
+        .build()
     }
 }

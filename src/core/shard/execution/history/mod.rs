@@ -19,7 +19,7 @@ use crate::ring::CLOCK_SKEW_MAX_MS;
 use crate::rules::{Rule, holds};
 use crate::wire::{
     CommandError, CommandResult, HistoryCommand, HistoryError, HistoryResult, RevertOutcome,
-    Reverted,
+    literal,
 };
 
 /// How far a command has got.
@@ -58,7 +58,8 @@ impl Execution<'_> {
                 return Err(HistoryError::Purged { at }.into());
             }
             (HistoryCommand::Revert { to, .. }, Some(at)) if *to < at => {
-                let left = Reverted { outcome: RevertOutcome::Purged, has_expired: false };
+                let left = literal::Reverted { outcome: RevertOutcome::Purged, has_expired: false }
+                    .build();
                 return Ok(CommandResult::History(Box::new(HistoryResult::Reverted(left))));
             }
             _ => {}

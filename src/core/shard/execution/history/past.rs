@@ -13,7 +13,7 @@ use crate::types::{
     Cell, Content, DataType, EXPIRY_WRITER, Part, REPAIR_WRITER, Run, Subject, Subkey, TtlRecord,
     TtlRecords, renewal_in_version,
 };
-use crate::wire::{HISTORY_ITEM_OVERHEAD, PastMember, PastPage, ShownValue};
+use crate::wire::{HISTORY_ITEM_OVERHEAD, PastPage, ShownValue, literal};
 
 /// What a member or the string shows.
 #[derive(Debug, Clone, Default)]
@@ -228,11 +228,8 @@ impl Execution<'_> {
             reading.bytes += bytes;
             reading.page.values.extend(shown.values.into_iter().map(ShownValue::from));
             let name = member.clone();
-            let past = shown.content.map(|(content, expires_at)| PastMember {
-                data_type,
-                name,
-                content,
-                expires_at,
+            let past = shown.content.map(|(content, expires_at)| {
+                literal::PastMember { data_type, name, content, expires_at }.build()
             });
             reading.page.members.extend(past);
             reading.page.next = Some((data_type, member));

@@ -19,7 +19,7 @@ use crate::key::Key;
 use crate::rules::{Rule, holds};
 use crate::shard::execution::{Execution, Stop};
 use crate::types::{Amount, DataType, Precedence, Subkey, TtlRecords, encode_member};
-use crate::wire::{CommandError, HistoryError, RevertOutcome, Reverted, StoredLease};
+use crate::wire::{CommandError, HistoryError, RevertOutcome, Reverted, StoredLease, literal};
 
 /// A revert in progress.
 #[derive(Debug, Clone)]
@@ -171,10 +171,11 @@ impl Execution<'_> {
                 false => self.delete_unused_ttl_records(false)?,
             }
         }
-        Ok(Reverted {
+        Ok(literal::Reverted {
             outcome: reverting.found.outcome(),
             has_expired: reverting.found.has_expired,
-        })
+        }
+        .build())
     }
 
     /// Compares the remaining cells of the walk with their past, and in the second walk writes them.

@@ -17,7 +17,7 @@ use crate::shard::Event;
 
 /// Sets the period for which the bucket of the tests keeps history.
 pub(in crate::shard) fn keep_history(policies: &mut Policies, history_ms: Option<u64>) {
-    let policy = BucketPolicy { history_ms, ..BucketPolicy::default() };
+    let policy = BucketPolicy::default().changed(|it| it.history_ms = history_ms);
     policies.set(&"default".parse().expect("a pattern"), Some(policy));
 }
 

@@ -80,7 +80,7 @@ fn run(world: &mut World, scripts: Vec<Script>) -> Result<CommandResult, Failure
 /// Why scripts were abandoned, if they were.
 fn failure(world: &mut World, scripts: Vec<Script>) -> Option<ScriptFailure> {
     run(world, scripts).err().map(|reason| match reason {
-        FailureReason::ScriptAbandoned { cause } => cause,
+        FailureReason::ScriptAbandoned { cause, .. } => cause,
         other => panic!("not abandoned: {other:?}"),
     })
 }
