@@ -25,7 +25,7 @@ const LAYERS: [(&str, &str); 28] = [
     ("lua", "wire resp"),
     ("storage", "checksum fields key pack rules causality ring types"),
     ("expiry", "key rules causality ring wire"),
-    ("shard", "fields key pack rules causality ring types wire storage expiry timeouts"),
+    ("shard", "checksum fields key pack rules causality ring types wire storage expiry timeouts"),
     ("units", ""),
     ("control", "units checksum fields key pack rules causality ring types wire timeouts"),
     ("security", "key wire rt text"),

@@ -14,16 +14,13 @@ pub struct Credentials(pub(crate) Infallible);
 
 /// Why a token cannot be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error(
-    "a token needs TLS, and this program was built without it; add `features = [\"tls\"]` to its \
-     dependency on ringdove-client"
-)]
-pub struct TokenError(());
+#[error("{0}")]
+pub struct TokenError(&'static str);
 
 impl Credentials {
     /// Parses the text of a token. It always fails without the feature `tls`.
     pub fn token(_text: &str) -> Result<Self, TokenError> {
-        Err(TokenError(()))
+        Err(TokenError("a token needs TLS; turn on the feature `tls` of ringdove-client"))
     }
 }
 

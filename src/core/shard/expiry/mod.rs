@@ -373,7 +373,7 @@ mod tests {
     fn stored(value: &Value) -> Vec<u8> {
         let mut bytes = Vec::new();
         value.encode(&mut bytes);
-        let mut stored = crc32c::crc32c(&bytes).to_le_bytes().to_vec();
+        let mut stored = crate::checksum::crc32c(&bytes).to_le_bytes().to_vec();
         stored.append(&mut bytes);
         stored
     }

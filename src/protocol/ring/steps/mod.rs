@@ -46,6 +46,7 @@ pub use refusal::Refused;
 pub use restores::record_restores;
 pub use setting::SettingChange;
 
+#[cfg(feature = "node")]
 crate::released_names!(ring::steps);
 
 /// A member's progress with its own replica change, or another's.

@@ -1,0 +1,112 @@
+#!/usr/bin/env python3
+"""Measures the CPU time of pipelined Redis commands at each level, in turns and relative to quorum.
+
+    tools/bench/levels.py BINARY [--nodes 3] [--rounds 12]
+
+Each level is chosen once by a bucket's policy, and once by RD.LEVEL. 64 connections to one node send pipelines of 16 commands, for random
+keys with values of 100 bytes. Nodes have one shard and `--sync os`. Needs the ports from 7411 on.
+"""
+
+import argparse
+import contextlib
+import random
+import socket
+import statistics
+import sys
+import tempfile
+from collections import defaultdict
+from pathlib import Path
+
+from copying import PORT, Cluster
+
+CONNECTIONS = 64
+PIPELINE = 16
+KEYS = 20 * CONNECTIONS * PIPELINE
+VALUE = "v" * 100
+COMMANDS = {"SET": f"SET s# {VALUE}", "GET": "GET s#", "HSET": f"HSET h# f {VALUE}", "HGET": "HGET h# f"}
+# The flags of `bucket set`, and the arguments of RD.LEVEL.
+LEVELS = {
+    "quorum": ("", "READ quorum WRITE quorum"),
+    "one": ("--read-level one --write-level one", "READ one WRITE one"),
+    "all": ("--read-level all --write-level all", "READ all WRITE all"),
+    "strict": ("--strict", "STRICT yes"),
+    "available": ("--available", "AVAILABLE yes"),
+    "local": ("--local", "LOCAL yes"),
+}
+
+
+def pipelines_of(form: str) -> list[bytes]:
+    """The command for each key once, in a random order."""
+    commands = []
+    for key in random.sample(range(KEYS), KEYS):
+        words = form.replace("#", str(key)).split()
+        commands.append(f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words))
+    return ["".join(commands[at : at + PIPELINE]).encode() for at in range(0, KEYS, PIPELINE)]
+
+
+def receive(connection: socket.socket, marker: bytes, count: int) -> None:
+    """Reads replies until they have the marker so often."""
+    replies = b""
+    while replies.count(marker) < count:
+        more = connection.recv(65536)
+        replies += more
+        if not more or b"-" in more:
+            sys.exit(f"a command has failed, or found nothing: {replies!r}")
+
+
+def measure(cluster: Cluster, choice: str, pipelines: list[bytes], reads: bool) -> float:
+    """The CPU time of all nodes for one command, in microseconds, on connections that begin with `choice`."""
+    with contextlib.ExitStack() as stack:
+        connections = [stack.enter_context(socket.create_connection(("127.0.0.1", PORT + 1), 60)) for _ in range(CONNECTIONS)]
+        for connection in connections:
+            connection.sendall(f"{choice}\r\nPING\r\n".encode())
+            receive(connection, b"PONG\r\n", 1)
+        # Reads take less time, so they are repeated.
+        pipelines = pipelines * (3 if reads else 1)
+        before = cluster.cpu()
+        for at in range(len(pipelines) + CONNECTIONS):
+            connection = connections[at % CONNECTIONS]
+            if at >= CONNECTIONS:
+                receive(connection, b"\n", PIPELINE * (2 if reads else 1))
+            if at < len(pipelines):
+                connection.sendall(pipelines[at])
+        return (cluster.cpu() - before) / (len(pipelines) * PIPELINE) * 1e6
+
+
+def compare(cluster: Cluster, rounds: int) -> None:
+    choices = {}
+    for level, (flags, arguments) in LEVELS.items():
+        if flags and not cluster.run("bucket", "set", level, *flags.split()):
+            sys.exit(f"the policy for {level} was not set")
+        choices[f"{level} by policy"] = f"RD.BUCKET {level}"
+        choices[f"{level} by RD.LEVEL"] = f"RD.BUCKET named.{level}\r\nRD.LEVEL {arguments}"
+    pipelines = {name: pipelines_of(form) for name, form in COMMANDS.items()}
+    times: dict[tuple[str, str], list[float]] = defaultdict(list)
+    # The first round creates the keys, and does not count.
+    for _ in range(rounds + 1):
+        for name in COMMANDS:
+            for row, choice in random.sample(list(choices.items()), len(choices)):
+                times[row, name].append(measure(cluster, choice, pipelines[name], reads=name.endswith("GET")))
+    means = {cell: statistics.mean(values[1:]) for cell, values in times.items()}
+    print(f"{'µs, and ratio':22}", *(f"{name:>12}" for name in COMMANDS))
+    for row in choices:
+        print(f"{row:22}", *(f"{means[row, name]:7.1f} {means[row, name] / means['quorum by policy', name]:.2f}" for name in COMMANDS))
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binary", type=Path)
+    parser.add_argument("--nodes", type=int, default=3)
+    parser.add_argument("--rounds", type=int, default=12)
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory() as home, contextlib.ExitStack() as stack:
+        cluster = Cluster(str(options.binary.resolve()), Path(home), options.nodes)
+        for node in range(1, options.nodes + 1):
+            cluster.start(node)
+            stack.callback(cluster.kill, node)
+        cluster.run("status", "--wait", "1m")
+        compare(cluster, options.rounds)
+
+
+if __name__ == "__main__":
+    main()
