@@ -169,7 +169,10 @@ pub(super) fn set_context(headers: &mut HeaderMap, context: &[u8]) {
 
 /// Adds a header to a response. Text is percent-encoded where it is not visible ASCII.
 pub(super) fn set(headers: &mut HeaderMap, name: &'static str, value: impl ToString) {
-    let value = percent::encode(value.to_string().as_bytes());
+    let mut value = value.to_string();
+    if !value.bytes().all(percent::is_plain) {
+        value = percent::encode(value.as_bytes());
+    }
     let value = HeaderValue::try_from(value).expect("percent-encoded text is visible ASCII");
     headers.insert(HeaderName::from_static(name), value);
 }

@@ -75,6 +75,8 @@ pub(crate) fn respond(
 ) -> FullResponse {
     let mut response = Response::new(body.into());
     *response.status_mut() = status;
+    // The answer to a read has about this many, and the map would grow twice for them.
+    response.headers_mut().reserve(16);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content));
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response

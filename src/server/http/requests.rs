@@ -85,9 +85,9 @@ async fn respond(
     content::check(head)?;
     let response = match (route, &head.method) {
         (Route::Bucket(bucket), &Method::POST) => {
-            return batch::answer(context, bucket, head, body).await;
+            return Box::pin(batch::answer(context, bucket, head, body)).await;
         }
-        (Route::Changes(bucket), _) => return feed::answer(context, bucket, head).await,
+        (Route::Changes(bucket), _) => return Box::pin(feed::answer(context, bucket, head)).await,
         (route, &Method::GET | &Method::HEAD) => {
             negotiation::select(&head.headers, handle_route(context, route, head, body).await?)?
         }
@@ -127,6 +127,19 @@ async fn handle_route(
         Route::Key(key) if matches!(head.method, Method::GET | Method::HEAD) => {
             read(context, key, query, head).await
         }
+        // The future of a request is copied several times, and is as large as that of its largest route.
+        other => Box::pin(handle_other_route(context, other, query, head, body)).await,
+    }
+}
+
+async fn handle_other_route(
+    context: &RequestContext,
+    route: Route,
+    query: Query,
+    head: &Parts,
+    body: &mut Upload,
+) -> Result<FullResponse, Problem> {
+    match route {
         Route::Key(key) => write(context, key, query, head, body).await,
         Route::Ttl(key) => renew(context, key, query, head, body).await,
         Route::Lease(key) => lease(context, key, query, head, body).await,
@@ -269,12 +282,19 @@ async fn read(
     let read = reads::get(key.clone(), query, &head.headers)?;
     if let Some(wait_ms) = wait_ms {
         let poll = LongPoll::of(read, &head.headers)?;
-        return Ok(poll.response(&key, form, long_poll::wait(context, &poll, wait_ms).await?));
+        return Ok(poll.response(
+            &key,
+            form,
+            Box::pin(long_poll::wait(context, &poll, wait_ms)).await?,
+        ));
     }
     let read = match read {
         KeyRead::Plain(read) => read,
         KeyRead::Serial(operation) => {
-            return match serial::run(context, operation, |_| Problem::wrong_answer()).await?.pop() {
+            return match Box::pin(serial::run(context, operation, |_| Problem::wrong_answer()))
+                .await?
+                .pop()
+            {
                 Some(CommandResult::State(state)) => {
                     Ok(reads::state_response(&key, form, *state, false))
                 }
