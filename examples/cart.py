@@ -30,6 +30,8 @@ class Answer:
     status: int
     context: str
     body: bytes
+    # Whether a replica has answered a read. Otherwise it shows only the writes that wait as hints.
+    is_from_replica: bool
 
 
 class Nodes:
@@ -48,7 +50,8 @@ class Nodes:
             try:
                 connection.request(method, f"{path}&timeout={NODE_TIMEOUT_SECONDS}s", body or None, headers)
                 response = connection.getresponse()
-                answer = Answer(response.status, response.getheader("ringdove-context", ""), response.read())
+                context = response.getheader("ringdove-context", "")
+                answer = Answer(response.status, context, response.read(), response.getheader("ringdove-source") == "owners")
                 if answer.status in (200, 404):
                     return answer
                 problem = answer.body.decode()
@@ -88,12 +91,14 @@ class Cart:
 
     def remove(self, article: str) -> None:
         """Removes the additions that this client can see. A concurrent one stays."""
-        lines, context = self.read()
+        lines, context = self.read(needs_replica=True)
         self.write({line: None if name == article else name for line, name in lines.items()}, context)
 
-    def read(self) -> tuple[Lines, str]:
+    def read(self, needs_replica: bool = False) -> tuple[Lines, str]:
         """The merge of all siblings, and the context of a write that replaces exactly those."""
         answer = self.nodes.request("GET", self.path, {"accept": "application/json"})
+        if needs_replica and not answer.is_from_replica:
+            raise Unavailable("no replica of the cart can be reached")
         lines: Lines = {}
         for sibling in json.loads(answer.body)["values"] if answer.status == 200 else []:
             for line, article in json.loads(sibling["value"]).items():
@@ -117,10 +122,13 @@ def main() -> None:
         sys.exit("usage: cart.py HOST:PORT,... CUSTOMER [+ARTICLE | -ARTICLE]...")
     cart = Cart(Nodes(sys.argv[1].split(",")), sys.argv[2])
     for change in sys.argv[3:]:
-        if change[0] == "+":
-            cart.add(change[1:])
-        else:
-            cart.remove(change[1:])
+        try:
+            if change[0] == "+":
+                cart.add(change[1:])
+            else:
+                cart.remove(change[1:])
+        except Unavailable as error:
+            sys.exit(f"{change} is not confirmed; try it again later: {error}")
     try:
         print("in the cart:", ", ".join(sorted(cart.articles())))
     except Unavailable:

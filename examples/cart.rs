@@ -11,7 +11,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
 
-use ringdove::client::{Client, ClientOptions, GetResponse, Level, RequestError, Update};
+use ringdove::client::{Client, ClientOptions, GetResponse, Level, RequestError, Source, Update};
 use ringdove::key::Key;
 use ringdove::rt;
 use ringdove::server::{Links, Node, NodeConfig};
@@ -42,7 +42,11 @@ impl Cart {
 
     async fn add(&self, article: &str) -> Result<()> {
         let line = (format!("{:016x}", rand::random::<u64>()), Some(article.to_owned()));
-        let added = self.change(|lines| lines.extend([line.clone()])).await;
+        let added = self.change(|lines, _| {
+            lines.extend([line.clone()]);
+            Ok(())
+        });
+        let added = added.await;
         if !added.as_ref().is_err_and(|error| error.is::<RequestError>()) {
             return added;
         }
@@ -55,17 +59,22 @@ impl Cart {
 
     /// Removes the additions that this client can see. A concurrent one stays.
     async fn remove(&self, article: &str) -> Result<()> {
-        self.change(|lines| {
+        self.change(|lines, source| {
+            // Hints have only the latest additions, so the removal would miss all others.
+            if source != Source::Owners {
+                return Err("no replica of the cart can be reached".into());
+            }
             let lines = lines.values_mut().filter(|it| it.as_deref() == Some(article));
             lines.for_each(|line| *line = None);
+            Ok(())
         })
         .await
     }
 
-    async fn change(&self, edit: impl FnOnce(&mut Lines)) -> Result<()> {
+    async fn change(&self, edit: impl FnOnce(&mut Lines, Source) -> Result<()>) -> Result<()> {
         let update = self.client.update(&self.key, |read| {
             let mut lines = merged(read)?;
-            edit(&mut lines);
+            edit(&mut lines, read.source)?;
             Ok(Update::put(serde_json::to_vec(&lines)?))
         });
         update.available().retry_for(PATIENCE).send().await?;

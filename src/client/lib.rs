@@ -6,7 +6,7 @@
 //! ringdove-client = { git = "URL" }
 //! ```
 //!
-//! A cluster with a secret needs [`Credentials`], and those need `features = ["tls"]` and a C compiler.
+//! A cluster with a secret needs [`Credentials::token`], which needs `features = ["tls"]` and a C compiler.
 //! The client brings its own reactor, so its futures can be awaited on any executor, tokio's too.
 //!
 //! ```no_run

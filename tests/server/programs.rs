@@ -151,6 +151,10 @@ fn the_cart_in_python_takes_an_addition_without_any_replica() {
     cluster.links.split(&[&[cluster.addrs[alone]], &others]);
     cluster.wait_for_up(alone, 1);
     cart(&cluster, &[alone], "ann +lamp");
+    // The hint now lets a read succeed, but a removal would not find the tea in it.
+    let node = cluster.addrs[alone].to_string();
+    let removal = python().arg(example("cart.py")).args([&node, "ann", "-tea"]).output().unwrap();
+    assert!(!removal.status.success() && removal.stderr.starts_with(b"-tea is not"), "{removal:?}");
     cluster.links.heal();
     eventually("the hint has arrived", || {
         let shown = cart(&cluster, &[(alone + 1) % 4], "ann");

@@ -113,8 +113,13 @@ pub(super) fn suggest_argument(error: &mut Error, command: &Command) -> bool {
         "--level" | "--consistency" | "--consistency-level" => {
             let flags = ["read-level", "write-level"].into_iter().filter(has);
             let flags = Vec::from_iter(flags.map(|flag| format!("'--{flag}'")));
-            (!flags.is_empty()).then(|| format!("to choose the level, use {}", flags.join(" or ")))
+            Some(match flags.is_empty() {
+                true if command.has_subcommands() => "name the level after the command".to_owned(),
+                true => "this command has no level to choose".to_owned(),
+                false => format!("to choose the level, use {}", flags.join(" or ")),
+            })
         }
+        "--join" | "--peers" if has(&"seeds") => Some(JOIN_TIP.to_owned()),
         "--prefix" if command.get_positionals().any(|arg| arg.get_id() == "prefix") => {
             Some(format!("the prefix needs no flag: 'ringdove {} PREFIX'", command.get_name()))
         }
@@ -190,6 +195,8 @@ mod tests {
             ("plan decommission bob", &["leave"]),
             ("join 10.0.0.1", &["ringdove start --seeds HOST:PORT"]),
             ("apply join", &["ringdove start --seeds HOST:PORT"]),
+            ("start --join a:1", &["ringdove start --seeds HOST:PORT"]),
+            ("keys --level one", &[]),
             ("buckets", &["ringdove bucket used"]),
             ("bucket ls", &["list"]),
             ("bucket rm carts", &["unset"]),

@@ -23,14 +23,19 @@ pub fn sentinel(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let what = String::from_utf8_lossy(&arguments[1]).to_ascii_uppercase();
     let settings = &*settings;
     let topology_of = |name: &[u8]| {
-        let topology = topology_for(settings, |it| it.name.as_bytes() == name)?;
-        if service(topology, name).is_ok_and(|it| it.is_cut_off) {
+        let topology = topology_for(settings, |it| it.name.as_bytes() == name);
+        let is_cut_off = match &topology {
+            Ok(topology) => service(topology, name).is_ok_and(|it| it.is_cut_off),
+            // The general advice would be to use the service of a bucket, as this client does.
+            Err(error) => error.error_code() == Some("CLUSTERDOWN") && name.contains(&b':'),
+        };
+        if is_cut_off {
             return Err(Reply::Error(
                 "CLUSTERDOWN this node reaches too few replicas of that bucket; ask another node"
                     .to_owned(),
             ));
         }
-        Ok(topology)
+        topology
     };
     let reply = match (what.as_str(), &arguments[2..]) {
         ("GET-MASTER-ADDR-BY-NAME", [name]) => match service(topology_of(name)?, name) {

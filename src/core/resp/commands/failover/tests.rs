@@ -190,6 +190,7 @@ fn a_node_that_is_cut_off_names_itself_only_for_the_buckets_that_it_serves() {
     for name in ["ringdove", "ringdove-1", "ringdove:orders", "ringdove:other"] {
         assert!(ask(&format!("GET-MASTER-ADDR-BY-NAME {name}")).starts_with("-CLUSTERDOWN "));
     }
+    assert!(ask("MASTER ringdove:orders").contains("too few replicas of that bucket"));
     assert!(ask("MASTERS").starts_with("*2 *20 "));
 
     let mut switches = Switches::default();
