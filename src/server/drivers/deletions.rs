@@ -56,7 +56,7 @@ impl Driver {
         let index = number as u16;
         let deletion = self.batches.deletions.get_mut(&id).expect("each command gets one reply");
         match reply {
-            BatchedReply::Done(_) => deletion.answer.deleted.push(index),
+            BatchedReply::Done(_) | BatchedReply::Short(_) => deletion.answer.deleted.push(index),
             BatchedReply::Unknown { .. } => deletion.answer.unknown.push(index),
             BatchedReply::Declined => {}
         }

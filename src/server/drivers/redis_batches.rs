@@ -117,7 +117,7 @@ impl Driver {
             let Some((redis, out)) = client else { continue };
             let command = batch.commands.at(offset);
             let outcome = match reply {
-                BatchedReply::Done(_) => Some(RequestOutcome::Ok),
+                BatchedReply::Done(_) | BatchedReply::Short(_) => Some(RequestOutcome::Ok),
                 BatchedReply::Unknown { .. } => Some(RequestOutcome::Unknown),
                 BatchedReply::Declined => None,
             };

@@ -145,7 +145,7 @@ impl Brief for Payload {
             }
             Payload::Batched(BatchedMessage::Replies(replies)) => {
                 let brief = |(_, reply)| match reply {
-                    BatchedReply::Done(bytes) => {
+                    BatchedReply::Done(bytes) | BatchedReply::Short(bytes) => {
                         let (observed, reply) = split::<Response>(bytes);
                         format!("{} \"{}\"", observed.message.brief(), reply.escape_ascii())
                     }

@@ -127,7 +127,7 @@ impl Session {
         };
         let mut error = Vec::new();
         let (is_hit, bytes) = match reply {
-            BatchedReply::Done(reply) => split_reply(reply),
+            BatchedReply::Done(reply) | BatchedReply::Short(reply) => split_reply(reply),
             BatchedReply::Unknown { confirmed, needed } => {
                 unknown(command.access, confirmed, needed)
                     .encode(self.settings.version, &mut error);

@@ -238,6 +238,7 @@ impl Batches {
         for (index, reply) in replies.iter() {
             // The network may have duplicated the frame.
             if let Some(index) = batch.indexes.get_mut(usize::from(index)).and_then(Option::take) {
+                core.metrics.short_writes += u64::from(matches!(reply, BatchedReply::Short(_)));
                 passed_on.push(index, reply);
                 batch.unanswered -= 1;
                 self.in_flight -= 1;

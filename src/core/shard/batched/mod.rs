@@ -297,8 +297,13 @@ impl Shard {
             return;
         };
         let patience = self.core.config.timeout_default / self.core.config.hedge_divisor;
-        let WriteEnd { is_met, has_written, confirmed, needed } = end;
+        let WriteEnd { is_met, is_short, has_written, confirmed, needed } = end;
         let reply = match &reply {
+            Some(reply) if is_met && is_short => {
+                // As for a request, the node that the client has asked counts it.
+                self.core.metrics.short_writes += u64::from(matches!(source, Source::Driver(_)));
+                BatchedReply::Short(reply)
+            }
             Some(reply) if is_met => BatchedReply::Done(reply),
             // As a request it gets a new timeout, so its client must not have waited long already.
             _ if !has_written && self.core.now.elapsed < began + patience => BatchedReply::Declined,

@@ -21,8 +21,10 @@ use crate::wire::{AntiEntropyPage, FailureReason, Level, Options, Renew, Request
 /// How the write of a batched command has ended.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::shard) struct WriteEnd {
-    /// Whether it has met its level.
+    /// Whether it has succeeded.
     pub(in crate::shard) is_met: bool,
+    /// Whether it has done so below its level, because it is available.
+    pub(in crate::shard) is_short: bool,
     /// Whether it may have had an effect.
     pub(in crate::shard) has_written: bool,
     /// How many nodes have confirmed it, and how many had to.

@@ -73,9 +73,14 @@ impl Core {
                     Response::PutReply(it) => (it.owners.saturating_add(it.fallbacks), it.needed),
                     _ => (0, 1),
                 };
-                self.metrics.short_writes += u64::from(spec.is_short);
                 let is_met = spec.outcome == RequestOutcome::Ok;
-                let end = WriteEnd { is_met, has_written: spec.wrote, confirmed, needed };
+                let end = WriteEnd {
+                    is_met,
+                    is_short: spec.is_short,
+                    has_written: spec.wrote,
+                    confirmed,
+                    needed,
+                };
                 self.ready.push_back(Ready::BatchedWriteEnded(id, end));
             }
             ReplyTo::Watch(id) => self.ready.push_back(Ready::WatchRead(id, Box::new(message))),

@@ -289,6 +289,9 @@ pub(super) fn effect(node: u16, effect: &Effect) -> String {
         }
         Effect::Replies(_, replies) => {
             let reply = |(index, reply)| match reply {
+                BatchedReply::Short(bytes) => {
+                    format!("#{index} short {}", String::from_utf8_lossy(bytes))
+                }
                 BatchedReply::Done(bytes) => format!("#{index} {}", String::from_utf8_lossy(bytes)),
                 BatchedReply::Declined => format!("#{index} declined"),
                 BatchedReply::Unknown { .. } => format!("#{index} unknown"),

@@ -3,8 +3,8 @@
 //! | field of each reply | form |
 //! |---|---|
 //! | the index of its command | u16 |
-//! | 0 for a reply, 1 if the command is declined, 2 if its outcome is unknown | u8 |
-//! | with 0, the length of the reply and its bytes | u16, bytes |
+//! | 0 for a reply, 1 if the command is declined, 2 if its outcome is unknown, 3 for the reply to a short write | u8 |
+//! | with 0 or 3, the length of the reply and its bytes | u16, bytes |
 //! | with 2, how many nodes have confirmed the write, and how many had to | u8, u8 |
 
 use bytes::Bytes;
@@ -21,6 +21,8 @@ const SMALL_REPLY_BYTES: usize = 128;
 pub enum BatchedReply<'a> {
     /// It has run, and its front's runner has given it this reply.
     Done(&'a [u8]),
+    /// The same for an available write that has fallen short of its level. Since protocol 10.
+    Short(&'a [u8]),
     /// It has had no effect. Its front must send it as a request instead.
     Declined,
     /// It may have written.
@@ -40,9 +42,10 @@ pub struct ReplyBatch(Bytes);
 fn read_reply<'a>(reader: &mut Reader<'a>) -> Result<(u16, BatchedReply<'a>), Malformed> {
     let index = reader.u16_le()?;
     let reply = match reader.byte()? {
-        0 => {
+        status @ (0 | 3) => {
             let len = reader.u16_le()?;
-            BatchedReply::Done(reader.take(len.into())?)
+            let bytes = reader.take(len.into())?;
+            if status == 0 { BatchedReply::Done(bytes) } else { BatchedReply::Short(bytes) }
         }
         1 => BatchedReply::Declined,
         2 => BatchedReply::Unknown { confirmed: reader.byte()?, needed: reader.byte()? },
@@ -92,9 +95,10 @@ impl ReplyBatchBuilder {
     pub fn push(&mut self, index: u16, reply: BatchedReply<'_>) {
         self.0.put_u16_le(index);
         match reply {
-            BatchedReply::Done(bytes) => {
+            BatchedReply::Done(bytes) | BatchedReply::Short(bytes) => {
+                let status = if matches!(reply, BatchedReply::Done(_)) { 0 } else { 3 };
                 let [low, high] = u16::try_from(bytes.len()).expect("a short reply").to_le_bytes();
-                self.0.extend_from_slice(&[0, low, high]);
+                self.0.extend_from_slice(&[status, low, high]);
                 self.0.extend_from_slice(bytes);
             }
             BatchedReply::Declined => self.0.put_byte(1),

@@ -60,8 +60,6 @@ impl CommandRunner for ObservedRunner {
         let counted = ring.replica_set(slot).iter().filter(|it| !terms.local || view.is_near(**it));
         let level = if command.access.writes() { terms.write } else { terms.read };
         let needed = level.needed(counted.count()) as u8;
-        // A Redis reply does not say whether an available write has met its level.
-        let may_be_short = terms.available && command.access.writes();
         let observed = match (&message, tap.other_type) {
             (Request::Get(_), Some(data_type)) => {
                 let error = CommandResult::Error(CommandError::WrongType(data_type));
@@ -78,22 +76,19 @@ impl CommandRunner for ObservedRunner {
             (Request::Put(_), _) => {
                 // A batched reply does not say who has the write, and a sloppy one may rest on hints.
                 let may_use_hints = ring.members.len() > copies && !tap.is_strict;
-                let confirmed = if may_be_short { 0 } else { needed };
-                let fallbacks = if may_use_hints { confirmed } else { 0 };
+                let fallbacks = if may_use_hints { needed } else { 0 };
                 Response::PutReply(PutReply {
                     outcome: Outcome::Ok,
                     dot: None,
                     context: Bytes::new(),
-                    owners: confirmed - fallbacks,
+                    owners: needed - fallbacks,
                     fallbacks,
                     needed,
                     siblings: 0,
                 })
             }
             (Request::Operation(_) | Request::Question(_) | Request::Cluster(_), _) => {
-                let mut results = Results::new(reads, tap.has_written);
-                results.is_short = may_be_short;
-                Response::Results(results)
+                Response::Results(Results::new(reads, tap.has_written))
             }
         };
         let observed = Frame { slot, epoch: ring.epoch, request, token, message: observed };

@@ -109,7 +109,7 @@ impl World {
             };
             let counts = &mut self.cluster.counts;
             let response = match reply {
-                BatchedReply::Done(bytes) => {
+                BatchedReply::Done(bytes) | BatchedReply::Short(bytes) => {
                     sent.served += 1;
                     counts.batched += 1;
                     let BatchTerms { read, write, local, available } = connection.terms();
@@ -124,7 +124,11 @@ impl World {
                     {
                         sent.note_overwrite(history, op);
                     }
-                    connection.end(bytes)
+                    let mut response = connection.end(bytes);
+                    if let (BatchedReply::Short(_), Ok(Some(frame))) = (reply, &mut response) {
+                        mark_short(&mut frame.message);
+                    }
+                    response
                 }
                 BatchedReply::Unknown { confirmed, needed } => {
                     Ok(Some(connection.request.clone().map(|_| unknown(confirmed, needed))))
@@ -153,6 +157,15 @@ impl World {
                 }
             }
         }
+    }
+}
+
+/// Makes the response to a write a short one. The reply does not say which nodes have that write.
+fn mark_short(response: &mut Response) {
+    match response {
+        Response::PutReply(reply) => (reply.owners, reply.fallbacks) = (0, 0),
+        Response::Results(results) => results.is_short = true,
+        other => panic!("{other:?} is not the response to a write"),
     }
 }
 
