@@ -252,6 +252,7 @@ impl Shard {
         let core = &self.core;
         let (class, classes) = (core.config.shard, core.config.shards);
         RecoveryState {
+            is_missing: false,
             slots: core.recovery.len(),
             missed: core.recovery_waits_for(),
             behind: self.anti_entropy.slots_behind(class, classes),

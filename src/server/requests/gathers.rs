@@ -222,6 +222,9 @@ impl Parts {
             sum.bytes += part.bytes;
             sum.conflicts += part.conflicts;
             sum.hints += part.hints;
+            for member in &part.missing {
+                sum.recovering.entry(*member).or_default().is_missing = true;
+            }
             sum.missing.extend(part.missing);
             for (member, more) in part.recovering {
                 sum.recovering.entry(member).or_default().add(more);

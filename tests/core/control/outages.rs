@@ -59,6 +59,25 @@ fn a_node_that_joins_while_two_of_five_are_down_gets_what_can_move() {
 }
 
 #[test]
+fn a_join_waits_for_its_node_however_long_that_is_down() {
+    let mut net = five(69);
+    let late = net.add(&[0, 1]);
+    net.start(late);
+    assert!(net.run_until(seconds(20.0), |net| net.nodes[late].view.is_some()));
+    net.run(3.0);
+    goes_down(&mut net, late);
+    net.run(60.0);
+    let findings = net.machine(1).doctor();
+    assert!(findings.iter().any(|it| it.code == "rebalancing-stuck"), "{findings:?}");
+    net.start(late);
+    finish(&mut net, 0);
+    let joiner = number(&net, "n6");
+    let partitions = &ring(&net, 0).partitions;
+    let has = partitions.iter().filter(|at| at.row.contains(&joiner)).count();
+    assert!(has * 3 > partitions.len(), "{has} of {} partitions", partitions.len());
+}
+
+#[test]
 fn a_member_leaves_or_is_replaced_while_another_is_down() {
     for replaced in [false, true] {
         let mut net = five(71);

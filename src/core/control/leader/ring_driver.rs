@@ -130,7 +130,7 @@ impl RingDriver {
     /// 2. The partitions of members that have lost data get a new epoch, or the preparation of a
     ///    history takes a step.
     /// 3. Ready nodes join, and partitions are planned again.
-    /// 4. Partitions that were meant for a missing member get other goals.
+    /// 4. Partitions that were meant for a missing member get other goals, if they cannot wait.
     /// 5. Partitions take the steps that members have reported ready, and leaving members with
     ///    nothing left are removed.
     /// 6. Members get their new names, or actor IDs are retired.

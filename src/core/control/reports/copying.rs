@@ -64,6 +64,11 @@ pub(super) fn outlook(core: &Core, members: &Membership) -> Option<String> {
             members.name_of(member)
         ));
     }
+    let silent =
+        core.recovering.iter().find(|(member, it)| it.is_missing && members.is_up(**member));
+    if let Some((member, _)) = silent {
+        return Some(format!("no estimate without an answer from {}", members.name_of(*member)));
+    }
     let copied: u64 = copies(core).map(|(_, it)| it.copied.max(it.held)).sum();
     let left: u64 = copies(core).map(|(_, it)| it.left()).sum();
     let percent = (100 * u128::from(copied)).checked_div((copied + left).into())?;
@@ -72,6 +77,10 @@ pub(super) fn outlook(core: &Core, members: &Membership) -> Option<String> {
     if copies(core).any(|(_, it)| it.stuck.is_some()) || receivers.any(|it| members.lacks_room(it))
     {
         return Some(format!("stuck at {bytes}; `ringdove doctor` says why"));
+    }
+    if let Some((member, _)) = copies(core).find(|(_, it)| it.lacks_sources) {
+        let name = members.name_of(member);
+        return Some(format!("{bytes}, no estimate while {name} reaches too few replicas"));
     }
     let Some(pace) = pace(core, members) else { return Some(format!("{bytes}, no estimate yet")) };
     Some(match CopyProgress::time_left(core.recovering.values().map(|it| &it.copy)) {
@@ -99,7 +108,10 @@ pub(super) fn problems<'a>(
             StuckCause::NoSource if members.others.values().any(|it| !it.usable()) => return None,
             StuckCause::NoSource => (
                 "it reaches too few replicas that have all of the data".to_owned(),
-                format!("Run `ringdove doctor` on {name}."),
+                format!(
+                    "Ask it which: `ringdove doctor --endpoint {}`.",
+                    core.address(members.ring.member(member)?.id)?
+                ),
             ),
             StuckCause::Broken(source) | StuckCause::Silent(source) if !members.is_up(source) => {
                 return None;

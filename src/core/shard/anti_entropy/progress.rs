@@ -40,6 +40,10 @@ impl AntiEntropy {
         // A shard may be asked about several classes, and its meter counts once.
         if count.class == core.config.shard {
             *own = self.own_progress(core);
+            own.lacks_sources = view.ring.partitions.iter().any(|at| {
+                at.incoming() == Some(view.me)
+                    && !view.ring.blockers(at, |it| view.is_up(it)).is_empty()
+            });
         }
         own.held = self.downloads.received(count.class, count.classes);
         for (index, partition) in view.ring.partitions.iter().enumerate() {

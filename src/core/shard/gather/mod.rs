@@ -233,7 +233,7 @@ impl Gathers {
                             behind,
                             full_key_memory,
                             unreadable,
-                            copy: CopyProgress::default(),
+                            ..RecoveryState::default()
                         };
                         gathered.recovering.entry(from).or_default().add(more);
                     }

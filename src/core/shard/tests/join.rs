@@ -228,3 +228,13 @@ fn a_copy_whose_sources_are_silent_is_stuck_and_goes_on_later() {
     assert_eq!(join.reported().stuck, None);
     join.assert_placed(30);
 }
+
+#[test]
+fn a_newcomer_reports_at_once_that_it_reaches_too_few_sources() {
+    let mut join = Join::begin(3, 300, Some(20_000));
+    join.run(Duration::from_secs(1));
+    join.cluster.suspect(join.newcomer, 1);
+    assert!(!join.reported().lacks_sources);
+    join.cluster.suspect(join.newcomer, 2);
+    assert!(join.reported().lacks_sources);
+}

@@ -482,6 +482,9 @@ pub(super) fn undo(partition: &mut Partition, epoch: Epoch) {
 
 /// The next ring, with new goals for the partitions that were planned for members that are `gone`,
 /// as far as others can take them. `None` if that helps no partition.
+///
+/// A change that only balances waits instead. A new plan would cancel it without a trace, and the member
+/// would come back to less than its share.
 pub fn plan_around(
     ring: &Ring,
     gone: impl Fn(MemberNumber) -> bool,
@@ -492,8 +495,14 @@ pub fn plan_around(
         at.incoming().is_some_and(&gone) || coming.any(|replica| gone(*replica))
     };
     let waiting = |ring: &Ring| ring.partitions.iter().filter(waits).count();
+    let is_leaving =
+        |number: &MemberNumber| ring.member(*number).is_none_or(|it| !ring.may_hold(it));
+    let cannot_wait = |at: &Partition| {
+        at.row.iter().any(is_leaving) || at.goal.as_ref().is_some_and(|it| it.len() != at.row.len())
+    };
     // With manual joins, a new plan would also give data to members that wait for an operator.
-    if ring.paused || ring.settings.manual || waiting(ring) == 0 {
+    if ring.paused || ring.settings.manual || !ring.partitions.iter().filter(waits).any(cannot_wait)
+    {
         return None;
     }
     let mut next = successor(ring);

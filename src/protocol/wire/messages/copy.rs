@@ -165,6 +165,8 @@ pub struct CopyProgress {
     pub stuck: Option<StuckCopy>,
     /// Whether a step of the ring waits for its copy.
     pub has_step: bool,
+    /// Whether it reaches too few replicas to finish that step.
+    pub lacks_sources: bool,
     /// Whether fallbacks are delivering a backlog of hints to it.
     pub receives_hints: bool,
 }
@@ -186,6 +188,7 @@ impl CopyProgress {
         self.limit = self.limit.max(more.limit);
         self.stuck = self.stuck.max(more.stuck);
         self.is_rate_steady |= more.is_rate_steady;
+        self.lacks_sources |= more.lacks_sources;
         self.has_step |= more.has_step;
         self.receives_hints |= more.receives_hints;
     }
@@ -200,8 +203,13 @@ impl CopyProgress {
         }
         // A member whose turn has not come yet will probably be as fast as the others.
         let fastest = copies.clone().map(|it| it.rate).max().filter(|rate| *rate > 0)?;
-        let seconds = copies.map(|it| it.left() / if it.rate > 0 { it.rate } else { fastest });
-        Some(Duration::from_secs(seconds.max()?).saturating_add(LAST_STEPS))
+        let rate = |it: &Self| if it.rate > 0 { it.rate } else { fastest };
+        let longest = copies.clone().map(|it| it.left() / rate(it)).max()?;
+        // If the members share their sources, the last one speeds up when the others are done.
+        let open = copies.filter(|it| it.left() > 0);
+        let left = open.clone().map(Self::left).fold(0, u64::saturating_add);
+        let shared = left / open.map(rate).fold(0, u64::saturating_add).max(1);
+        Some(Duration::from_secs(shared.max(longest - longest / 4)).saturating_add(LAST_STEPS))
     }
 
     /// About how many bytes are left to copy. Keys are assumed to take the same share as so far.

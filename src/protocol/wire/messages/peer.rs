@@ -381,6 +381,8 @@ pub struct RecoveryState {
     pub unreadable: Vec<UnreadableKey>,
     /// The data that the member is copying.
     pub copy: CopyProgress,
+    /// Whether the member has not answered, so that its part of all copies is unknown.
+    pub is_missing: bool,
 }
 
 impl RecoveryState {
@@ -394,6 +396,7 @@ impl RecoveryState {
         self.slots += more.slots;
         self.behind += more.behind;
         self.copy.add(&more.copy);
+        self.is_missing |= more.is_missing;
         self.missed.extend(more.missed);
         self.unreadable.extend(more.unreadable);
         self.full_key_memory = match (self.full_key_memory, more.full_key_memory) {
