@@ -146,8 +146,9 @@ use ringdove_core::{pack, shell};
 // I/O.
 #[doc(inline)]
 pub use ringdove_client as client;
-#[cfg(feature = "http")]
+#[cfg(any(feature = "cli", feature = "http"))]
 use ringdove_io::dial;
+#[cfg(any(feature = "cli", feature = "http"))]
 use ringdove_io::text;
 #[doc(inline)]
 pub use ringdove_io::{rt, security};

@@ -51,7 +51,7 @@ impl HostCertificate {
 
     /// Reads a certificate chain and its key from memory.
     #[cfg(any(feature = "fuzzing", test))]
-    pub(crate) fn parse(chain: &[u8], key: &[u8]) -> Result<Self, FileProblem> {
+    pub fn parse(chain: &[u8], key: &[u8]) -> Result<Self, FileProblem> {
         let paths = (Path::new("host.pem"), Path::new("host.key"));
         let (certificates, key) = (certificates_in(paths.0, chain), key_in(paths.1, key));
         HostCertificate::new((paths.0, certificates?), (paths.1, key?))

@@ -60,7 +60,8 @@ impl Secrets {
         same_ids && self.plain == other.plain
     }
 
-    pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, PrivateFileError> {
+    #[doc(hidden)]
+    pub fn parse(path: &Path, text: &str) -> Result<Self, PrivateFileError> {
         let mut secrets = Secrets { all: Vec::new(), plain: false };
         for (number, line) in content_lines(text) {
             let wrong = |why| PrivateFileError::Line { path: path.to_owned(), line: number, why };

@@ -1,7 +1,7 @@
 //! Histories in which a node copies data over a slow link, or from slow disks, while a client reads.
 //!
 //! Each seed draws the link, the disks, the shards, the shape of the data, and why the node copies. It
-//! has about [`PLANNED_TIME`]'s worth of data. The checkers:
+//! has about `PLANNED_TIME`'s worth of data. The checkers:
 //!
 //! - `slow`: the change ends within a bound that follows from its bytes and its keys.
 //! - `waste`: most bytes that cross the link are kept.
