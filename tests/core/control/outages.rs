@@ -78,6 +78,21 @@ fn a_join_waits_for_its_node_however_long_that_is_down() {
 }
 
 #[test]
+fn a_step_is_stuck_since_its_member_went_down_and_not_since_it_began() {
+    let mut net = five(69);
+    let late = net.add(&[0, 1]);
+    net.start(late);
+    assert!(net.run_until(seconds(20.0), |net| net.nodes[late].view.is_some()));
+    net.run(100.0);
+    net.kill(late);
+    net.run(20.0);
+    let findings = net.machine(1).doctor();
+    let stuck = findings.iter().filter(|it| it.code == "rebalancing-stuck");
+    let longest = stuck.filter_map(|it| it.since_ms).max();
+    assert!(longest.is_some_and(|ms| (10_000..=20_000).contains(&ms)), "{findings:?}");
+}
+
+#[test]
 fn a_member_leaves_or_is_replaced_while_another_is_down() {
     for replaced in [false, true] {
         let mut net = five(71);

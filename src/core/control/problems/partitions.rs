@@ -98,6 +98,14 @@ impl Diagnosis<'_> {
                 (Stall::Deletes { names: names(set), down: !down.is_empty() }, former.clone())
             }
         };
+        // A step can have run for long before something held it up.
+        let since = match wait {
+            Wait::NoRoom(_) | Wait::Paused => None,
+            _ => {
+                let down = self.down(&members).into_iter();
+                since.max(down.filter_map(|it| Some(self.members.others.get(&it)?.since)).max())
+            }
+        };
         let found = Problem::Partitions { count, stall }.of(Subject::Partitions(count, members));
         Found { since, ..found }
     }
