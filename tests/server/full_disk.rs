@@ -136,7 +136,7 @@ fn a_full_disk_refuses_writes_and_takes_them_again_once_there_is_space() {
 #[test]
 #[ignore = "needs root, to mount a small file system"]
 fn a_leave_that_does_not_fit_waits_without_taking_the_space_of_clients_and_can_be_aborted() {
-    let disk = SmallDisk::mount(40 << 20);
+    let disk = SmallDisk::mount(80 << 20);
     let mut cluster = Cluster::start(&[1; 4]);
     cluster.nodes[0].take().unwrap().stop();
     let data = disk.0.path().join("n0");
@@ -147,8 +147,9 @@ fn a_leave_that_does_not_fit_waits_without_taking_the_space_of_clients_and_can_b
     cluster.wait_until_whole();
     cluster.wait_until_caught_up(0);
     let client = cluster.client(1);
-    // Three quarters of this fit on the small disk, and all of it does not.
-    let value = "v".repeat(40_000);
+    // Three quarters of this fit on the small disk, and all of it does not. Whichever partitions the
+    // node has, it copies over 12 MB, of which compaction may leave 5 % of the live data and two segments.
+    let value = "v".repeat(80_000);
     (0..1_000).for_each(|number| put(&client, &format!("k{number}"), &value, Level::All));
 
     let leave = vec![ProposedChange::Leave { member: "n3".to_owned(), lost: false }];
@@ -171,7 +172,7 @@ fn a_leave_that_does_not_fit_waits_without_taking_the_space_of_clients_and_can_b
     cluster.wait_until_caught_up(0);
     cluster.wait_for(0, |status| status.members == 4 && status.health == "healthy");
     eventually("what was copied is freed", || {
-        if free() > free_while_waiting + (1 << 20) { Ok(()) } else { Err(free().to_string()) }
+        if free() > free_while_waiting + (5 << 20) { Ok(()) } else { Err(free().to_string()) }
     });
     cluster.nodes[0].take().unwrap().stop();
 }
