@@ -2,7 +2,7 @@
 //! it is wrong.
 //!
 //! `cargo run --release -p ringdove-contest -- idle --sizes 10,100` prints a table; `README.md`
-//! shows and explains them all. Everything follows from `--seed`.
+//! explains them all. Everything follows from `--seed`.
 
 mod measures;
 mod network;
