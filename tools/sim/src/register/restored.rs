@@ -17,6 +17,7 @@
 //! no rule can keep apart if they are a quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -239,22 +240,38 @@ impl Restored {
         self.start_all();
     }
 
-    /// An operator runs the first command that any `doctor` names, on the machine that names it.
+    /// An operator runs the first command that any `doctor` names: at its endpoint, or else on the
+    /// machine that names it.
     fn follow_doctor(&mut self) {
         let said = |at: usize| {
             let findings = self.nodes[at].machine.as_ref().map(Control::doctor);
-            let next = findings.into_iter().flatten().map(|finding| finding.next);
-            next.filter_map(|next| command(&next)).next().map(|left| (at, left))
+            let mut advice = findings.into_iter().flatten().map(|finding| finding.next);
+            advice.find_map(|next| command(&next)).map(|command| (at, command))
         };
-        let Some((at, left)) = (0..self.nodes.len()).find_map(said) else { return };
+        let Some((asked, command)) = (0..self.nodes.len()).find_map(said) else { return };
+        let at = command.endpoint.map_or(asked, |endpoint| {
+            let place = self.nodes.iter().position(|node| node.addr == endpoint);
+            place.expect("the advice names a machine")
+        });
         self.observer.seen.adopted += 1;
-        self.step(at, Event::Asked(self.observer.seen.adopted, Ask::Force { left }));
+        self.step(at, Event::Asked(self.observer.seen.adopted, Ask::Force { left: command.left }));
     }
 }
 
-/// The members named in an advised `force-epoch`.
-fn command(next: &str) -> Option<Vec<String>> {
-    let (_, left) = next.split_once("--left ")?;
-    let (left, _) = left.split_once(" --others-are-gone")?;
-    Some(left.split(',').map(|name| name.trim().to_owned()).collect())
+/// The arguments of an advised `force-epoch`.
+struct ForceEpoch {
+    endpoint: Option<SocketAddr>,
+    left: Vec<String>,
+}
+
+/// The first `force-epoch` in a piece of advice.
+fn command(next: &str) -> Option<ForceEpoch> {
+    let (_, arguments) = next.split_once("`ringdove force-epoch ")?;
+    let (arguments, _) = arguments.split_once(" --others-are-gone")?;
+    let (endpoint, left) = arguments.split_once("--left ")?;
+    let endpoint = endpoint.strip_prefix("--endpoint ");
+    Some(ForceEpoch {
+        endpoint: endpoint.map(|it| it.trim().parse().expect("an address")),
+        left: left.split(',').map(|name| name.trim().to_owned()).collect(),
+    })
 }
