@@ -87,9 +87,10 @@ Examples:
 
 The command replaces the whole policy, so flags that are left out return to their defaults. A bucket
 gets the policy for its name, or else the one for its longest prefix. A request that names a level
-gets nothing of the policy but its TTL and its coordinator.
+ignores the policy's levels, and its --strict, --local and --available.
 
-A cluster has at most 256 policies. A change needs the admin role and a majority of the members.";
+A cluster has at most 256 policies. A change needs the admin role and a quorum of the members: a
+majority, or half of them including the oldest.";
 
 /// The arguments of `bucket set`. They have no environment variables, because those that configure
 /// one client must not end up in a policy for all.

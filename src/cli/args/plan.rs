@@ -162,9 +162,10 @@ Examples:
   ringdove apply copies east=3 west=3         three copies of each key in each of two zones
   ringdove apply joins manual                 new members get no data until `apply rebalance`
 
-A majority of the members decides on the whole change, or on nothing. Then data moves, one replica
-of a partition at a time, while reads and writes continue; crashes do no harm. `ringdove status`
-shows progress, `doctor` shows problems, and `pause`, `resume` and `abort` control it.";
+A quorum of the members (a majority, or half including the oldest) decides on the whole change, or
+on nothing. Then data moves, one replica of a partition at a time, while reads and writes continue;
+crashes do no harm. `ringdove status` shows progress, `doctor` shows problems, and `pause`, `resume`
+and `abort` control it.";
 
 /// The arguments of `apply`.
 #[derive(Debug, Clone, Args)]
