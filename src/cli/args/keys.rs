@@ -196,7 +196,7 @@ pub(crate) struct ImportArgs {
     /// the URL of a Redis server
     #[arg(value_name = "FILE|-|DIRECTORY|URL")]
     pub source: PathBuf,
-    /// Leave keys as they are that have other values
+    /// Skip keys that have other values; a collection that only lacks members still gets them
     #[arg(long)]
     pub skip_existing: bool,
     /// With a URL: copy its one database into this bucket
