@@ -7,8 +7,8 @@
 
 mod sites;
 mod types;
+mod vanished_clients;
 
-use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -262,31 +262,6 @@ fn connections_that_a_firewall_forgot_are_made_anew_though_no_split_is_seen() {
     let now = town.flows(0, 1);
     println!("{ours:?} were forgotten, and now there are {now:?}");
     assert!(now.iter().any(|flow| !ours.contains(flow)), "the lanes are the old ones");
-}
-
-#[test]
-#[ignore = "needs root, ip and iptables, to make network namespaces"]
-fn a_client_whose_machine_vanished_leaves_no_connection_behind() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut town = Town::new(4);
-    (0..3).for_each(|node| town.start(node, directory.path()));
-    eventually("three found a cluster", || town.run(0, &["status", "--check"]).map(drop));
-    let mut command = Command::new("ip");
-    command.args(["netns", "exec", &town.node(3), env!("CARGO_BIN_EXE_ringdove")]);
-    command.args(["put", "--lines", "-", "--endpoint", &format!("{}:7400", Town::addr(0))]);
-    let mut client = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
-    writeln!(client.stdin.as_mut().unwrap(), "tea\tmilk").unwrap();
-    let connections = || town.flows(0, 3).len();
-    eventually("the client has written", || town.run(0, &["get", "tea"]).map(drop));
-    assert_eq!(connections(), 1, "it keeps its connection for the next line");
-    // No packet says that the client is gone.
-    town.cut("-A", &[0], &[3]);
-    let (killed, ended) = (client.kill(), client.wait());
-    assert!(killed.is_ok() && ended.is_ok());
-    eventually("the node ends the connection", || match connections() {
-        0 => Ok(()),
-        left => Err(format!("{left} left")),
-    });
 }
 
 #[test]
