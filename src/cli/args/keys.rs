@@ -196,7 +196,7 @@ pub(crate) struct ImportArgs {
     /// the URL of a Redis server
     #[arg(value_name = "FILE|-|DIRECTORY|URL")]
     pub source: PathBuf,
-    /// Skip keys that have other values; a collection that only lacks members still gets them
+    /// Skip keys that have other values; a collection that only lacks members may still get them
     #[arg(long)]
     pub skip_existing: bool,
     /// With a URL: copy its one database into this bucket
