@@ -6,6 +6,9 @@ use hyper::Method;
 use hyper::header::{
     ACCEPT, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH,
 };
+use ringdove_io::security::{HostCertificate, Secrets, token_in};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{ChangeQuery, Condition, Operation, Version};
 
 use crate::http::negotiation::Preferences;
 use crate::http::preconditions::{Preconditions, Verdict};
@@ -13,16 +16,13 @@ use crate::http::query::Query;
 use crate::http::route::Route;
 use crate::http::typed::{reads, writes};
 use crate::http::{feed, leases};
-use crate::key::Key;
-use crate::security::{HostCertificate, Secrets, token_in};
-use crate::wire::{ChangeQuery, Condition, Operation, Version};
 
 /// The error messages from parsing `file` as a certificate with its key, as secrets, and as a
 /// token.
 pub fn credential_refusals(file: &[u8]) -> Vec<String> {
     let mut refusals =
         Vec::from_iter(HostCertificate::parse(file, file).err().map(|why| why.to_string()));
-    if let Ok(text) = crate::text::decode(file) {
+    if let Ok(text) = ringdove_io::text::decode(file) {
         refusals.extend(Secrets::parse("secret".as_ref(), &text).err().map(|why| why.to_string()));
         refusals.extend(token_in(&text).err());
     }
@@ -70,7 +70,7 @@ pub fn parameters(query: &str) -> Option<Vec<(String, String)>> {
 
 /// A text file as UTF-8, decoded in pieces of this many bytes. `None` if it is refused.
 pub fn decoded_text(bytes: &[u8], piece_bytes: usize) -> Option<Vec<u8>> {
-    let (mut decoder, mut text) = (crate::text::Decoder::default(), Vec::new());
+    let (mut decoder, mut text) = (ringdove_io::text::Decoder::default(), Vec::new());
     bytes.chunks(piece_bytes).try_for_each(|piece| decoder.push(piece, false, &mut text)).ok()?;
     decoder.push(&[], true, &mut text).ok().map(|()| text)
 }
@@ -78,7 +78,7 @@ pub fn decoded_text(bytes: &[u8], piece_bytes: usize) -> Option<Vec<u8>> {
 /// The lines of a text with line ends of any kind, read through a buffer of this many bytes.
 pub fn lines_of_text(text: &[u8], buffer_bytes: usize) -> Vec<Vec<u8>> {
     let mut source = std::io::BufReader::with_capacity(buffer_bytes, text);
-    let mut lines = crate::text::Lines::new(crate::text::LineEnds::Any);
+    let mut lines = ringdove_io::text::Lines::new(ringdove_io::text::LineEnds::Any);
     std::iter::from_fn(|| lines.read(&mut source, usize::MAX).ok().flatten()).collect()
 }
 

@@ -118,40 +118,23 @@
 //! and signatures behind those paths may change. [`docs::architecture`] describes them, and the
 //! crates `ringdove-protocol` and `ringdove-core` have their reference.
 
-// Files that tests in other crates include, too, name this crate as they do.
-#[cfg(test)]
-extern crate self as ringdove;
-
 #[cfg(any(doc, test))]
 pub mod docs;
 
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
-#[cfg(test)]
-#[path = "core/histories.rs"]
-mod histories;
-#[cfg(test)]
-#[path = "core/rings.rs"]
-mod rings;
 
-#[doc(inline)]
-pub use ringdove_core::key;
-// Internal, and public only for the simulator, the tools and programs of earlier releases.
-#[doc(hidden)]
-pub use ringdove_core::{
-    causality, control, fields, resp, ring, rules, shard, storage, timeouts, types, wire,
-};
-use ringdove_core::{pack, shell};
-
-// I/O.
+// The released paths of other crates. The parts of this crate name those crates instead.
 #[doc(inline)]
 pub use ringdove_client as client;
-#[cfg(any(feature = "cli", feature = "http"))]
-use ringdove_io::dial;
-#[cfg(any(feature = "cli", feature = "http"))]
-use ringdove_io::text;
+#[doc(hidden)]
+pub use ringdove_core::{control, resp, shard, storage};
 #[doc(inline)]
 pub use ringdove_io::{rt, security};
+#[doc(inline)]
+pub use ringdove_protocol::key;
+#[doc(hidden)]
+pub use ringdove_protocol::{causality, fields, ring, rules, timeouts, types, wire};
 
 // What people and HTTP clients read.
 #[cfg(any(feature = "cli", feature = "http"))]

@@ -9,16 +9,17 @@ mod serial;
 
 use std::path::{Path, PathBuf};
 
-use crate::key::Key;
-use crate::render::paint::Paint;
-use crate::render::*;
-use crate::ring::Copies;
-use crate::storage::{BackupSummary, CheckReport, Damage, Manifest, Origin};
-use crate::wire::{
+use ringdove_core::storage::{BackupSummary, CheckReport, Damage, Manifest, Origin};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Copies;
+use ringdove_protocol::wire::{
     ChangeOutcome, Finding, HintStats, LogStats, MemberInfo, PartitionInfo, PlacementInfo,
     PlanInfo, PlannedLink, PlannedMember, ProposedChange, RingInfo, RingMember, SiblingInfo,
     SiblingList, Source, Status,
 };
+
+use crate::render::paint::Paint;
+use crate::render::*;
 
 const WIDTH: usize = 100;
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];

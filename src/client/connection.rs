@@ -25,16 +25,16 @@ use std::time::{Duration, Instant};
 use async_channel::{Receiver, Sender};
 use bytes::BytesMut;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
-
-use super::dial::DialedConnection;
-use super::heartbeat::{Heartbeat, Step};
-use super::permits::{Permit, Permits};
-use crate::rt::{self, TcpStream};
+use ringdove_io::rt::{self, TcpStream};
 use ringdove_io::security::{ReadingHalf, WritingHalf};
 use ringdove_protocol::ring::{Epoch, Token};
 use ringdove_protocol::wire::{
     self, Frame, HEARTBEAT_ID, Question, Request, Response, Welcome, WireError,
 };
+
+use super::dial::DialedConnection;
+use super::heartbeat::{Heartbeat, Step};
+use super::permits::{Permit, Permits};
 
 /// The limit of requests in flight on one connection. A node serves no more than this per
 /// connection.

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
-
-use super::staggered::Staggered;
-use crate::rt;
 use ringdove_io::dial::{DialDeadline, DialError, DialStep};
+use ringdove_io::rt;
 use ringdove_io::security::{Credentials, Stream};
 use ringdove_protocol::ring::ClusterId;
 use ringdove_protocol::wire::{self, Greeting, Hello, Refusal, Welcome};
+
+use super::staggered::Staggered;
 
 /// The longest greeting that is accepted. Real ones have a few hundred bytes.
 const GREETING_BYTES_MAX: usize = 64 * 1024;

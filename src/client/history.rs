@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use super::types::Terms;
-use super::{Client, ClientError, InvalidRequest, RequestError};
-use crate::rt;
+use ringdove_io::rt;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{
     Ancestry, ClusterAnswer, ClusterRequest, Command, CommandError, CommandResult, HistoryCommand,
     HistoryError, HistoryResult, Level, PastMember, Request, Response, Reverted, ShownValue,
     VersionPage, VersionPlace,
 };
+
+use super::types::Terms;
+use super::{Client, ClientError, InvalidRequest, RequestError};
 
 /// How often a request waits for the clocks of the nodes. Another node may answer each time.
 const WAITS_MAX: u32 = 4;

@@ -7,13 +7,13 @@ use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use futures_lite::future;
+use ringdove_io::rt;
+use ringdove_protocol::timeouts::TimeoutFactor;
+use ringdove_protocol::wire::{Answer, Outcome, Request, Response, SideEffect};
 
 use super::connection::{Deadlines, NoReply};
 use super::error::{RequestError, Unknown};
 use super::response::PutResponse;
-use crate::rt;
-use ringdove_protocol::timeouts::TimeoutFactor;
-use ringdove_protocol::wire::{Answer, Outcome, Request, Response, SideEffect};
 
 /// The client waits this much longer than the timeout that it gives the node, so that the node's
 /// own report of a timeout can arrive.

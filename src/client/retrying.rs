@@ -6,10 +6,11 @@
 use std::future::IntoFuture;
 use std::time::{Duration, Instant};
 
+use ringdove_io::rt;
+
 use super::backoff::Backoff;
 use super::request::Boxed;
 use super::{GetRequest, GetResponse, PutRequest, PutResponse, RequestError};
-use crate::rt;
 
 /// A request that is retried for a time. Await it to send it.
 #[derive(Debug, Clone)]

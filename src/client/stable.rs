@@ -13,13 +13,14 @@
 use std::future::IntoFuture;
 use std::time::{Duration, Instant};
 
-use super::request::Boxed;
-use super::{Client, ClientError, GetResponse, NotStable, PutRequest, PutResponse, RequestError};
-use crate::rt;
+use ringdove_io::rt;
 use ringdove_protocol::causality::{Dot, Value};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{Answer, Basis, Explanation, Level, Question};
+
+use super::request::Boxed;
+use super::{Client, ClientError, GetResponse, NotStable, PutRequest, PutResponse, RequestError};
 
 /// How long one poll may wait for the replicas. Read repair runs only when the read ends, so a
 /// longer timeout would only delay it.

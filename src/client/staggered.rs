@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use crate::rt;
+use ringdove_io::rt;
 
 type Attempt<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 

@@ -11,6 +11,11 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures_lite::{FutureExt, future};
+use ringdove_io::rt;
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{
+    FailureCode, Frame, Message, Outcome, Request, Response, SideEffect,
+};
 
 use super::Client;
 use super::checks::{check_protocol, check_request};
@@ -21,11 +26,6 @@ use super::error::RequestError;
 use super::invalid::InvalidRequest;
 use super::pool::{Pool, Route};
 use super::retry_policy::{RetryPolicy, cap_timeout, within};
-use crate::rt;
-use ringdove_protocol::ring::{Epoch, Token};
-use ringdove_protocol::wire::{
-    FailureCode, Frame, Message, Outcome, Request, Response, SideEffect,
-};
 
 /// The pause before a node that is not ready is asked again.
 const NOT_READY_BACKOFF: Duration = Duration::from_millis(50);

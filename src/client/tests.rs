@@ -16,10 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_lite::future;
-
-use super::*;
-use crate::rt::block_on;
-use node::{Node, node, serving, unused_endpoint, welcome};
+use ringdove_io::rt::block_on;
 use ringdove_protocol::causality::{Actor, Dot, DotSet, Meta, Value};
 use ringdove_protocol::key::VALUE_BYTES_MAX;
 use ringdove_protocol::ring::{Epoch, MemberNumber, Slot, Token};
@@ -27,6 +24,9 @@ use ringdove_protocol::wire::{
     self, Decline, Explanation, Failure, FailureCode, Frame, GetReply, Greeting, HEADER_BYTES,
     Outcome, PeerMessage, PutReply, Refusal, Refused, ReplicaInfo, SiblingList, Source,
 };
+
+use super::*;
+use node::{Node, node, serving, unused_endpoint, welcome};
 
 /// How long a script waits for an event that must come, before the test fails.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);

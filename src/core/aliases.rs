@@ -5,13 +5,14 @@
 
 use std::io;
 
-use crate::causality::{Actor, Entry, RetiredActors, Value};
-use crate::key::Key;
+use ringdove_protocol::causality::{Actor, Entry, RetiredActors, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token, View};
+use ringdove_protocol::wire::Header;
+
 use crate::resp::{NodeStats, Session};
-use crate::ring::{Slot, Token, View};
 use crate::shard::{Now, Sender, Shard};
 use crate::storage::{LogEnd, NonceChoice, RestoreFile, SegmentJobResult, Store, ValuePointer};
-use crate::wire::Header;
 
 #[doc(hidden)]
 impl Session {
@@ -39,7 +40,7 @@ impl Shard {
     }
 
     pub fn turn_away(&mut self, request: &Header, out: &mut Vec<u8>) {
-        self.shed_request(request, crate::wire::PROTOCOL_MIN, out)
+        self.shed_request(request, ringdove_protocol::wire::PROTOCOL_MIN, out)
     }
 }
 

@@ -5,22 +5,6 @@
 //! crate so that they compile in parallel with the libraries for TLS and the command line, and so
 //! that their tests build without those libraries.
 
-// Some test files are also included by other crates, where this crate is called `ringdove`.
-#[cfg(test)]
-extern crate self as ringdove;
-
-// Data types and their encodings.
-use ringdove_protocol::checksum;
-#[doc(hidden)]
-pub use ringdove_protocol::released_names;
-pub use ringdove_protocol::{
-    causality, fields, key, pack, ring, rules, shell, timeouts, types, wire,
-};
-
-#[cfg(test)]
-mod histories;
-#[cfg(test)]
-mod rings;
 pub mod units;
 
 pub mod resp;
@@ -33,3 +17,4 @@ pub mod shard;
 pub mod control;
 
 mod aliases;
+ringdove_protocol::released_names!(core);

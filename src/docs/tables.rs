@@ -8,9 +8,9 @@
 use std::collections::BTreeSet;
 
 use clap::{Arg, Command, CommandFactory};
+use ringdove_protocol::wire::Kind;
 
 use crate::cli::{Cli, Exit};
-use crate::wire::Kind;
 
 /// Environment variables that have no corresponding flag.
 const WITHOUT_FLAG: [&str; 3] = ["RINGDOVE_LOG", "RINGDOVE_LOG_FORMAT", "RINGDOVE_TOKEN"];

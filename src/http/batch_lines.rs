@@ -3,6 +3,9 @@
 //! Invariant: an invalid line has no effect and does not stop the others. Not here: the order of
 //! the lines, and how many are in flight.
 
+use ringdove_io::text::{Decoder, NotText};
+use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
+use ringdove_protocol::wire::{Consistency, Get, Level, Outcome, Put, Request, Response, Write};
 use serde::Deserialize;
 
 use super::content::not_text;
@@ -13,10 +16,7 @@ use super::query::Query;
 use super::writes::{
     EXPIRED, WriteSummary, basis, deadline, operation_of, with_expiry, with_ttl_text, writer,
 };
-use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{get_json, put_json};
-use crate::text::{Decoder, NotText};
-use crate::wire::{Consistency, Get, Level, Outcome, Put, Request, Response, Write};
 
 /// The parameters that all lines of a batch share.
 #[derive(Debug, Clone)]
@@ -233,8 +233,9 @@ pub(crate) fn result(asked: &LineRequest, reply: Option<Response>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::wire::{Basis, Ttl};
+
     use super::*;
-    use crate::wire::{Basis, Ttl};
 
     fn read(line: &str) -> Result<Request, Problem> {
         let parameters =
@@ -245,7 +246,7 @@ mod tests {
 
     #[test]
     fn a_line_is_a_request() {
-        let Ok(Request::Get(crate::wire::Read { get, .. })) =
+        let Ok(Request::Get(ringdove_protocol::wire::Read { get, .. })) =
             read(r#"{"op":"get","key":"k","floor":"AQL_"}"#)
         else {
             panic!("a read");

@@ -6,6 +6,11 @@
 use std::num::NonZeroU128;
 
 use hyper::StatusCode;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{
+    Action, Basis, Command, CommandResult, Commands, Condition, Expiry, KeyState, Level, Operation,
+    Version, Write,
+};
 use serde::Serialize;
 
 use super::headers::{set, set_context};
@@ -13,12 +18,7 @@ use super::preconditions::set_etag;
 use super::problem::Problem;
 use super::typed::errors::not_done;
 use super::{FullResponse, json};
-use crate::key::Key;
 use crate::render::{json_line, words};
-use crate::wire::{
-    Action, Basis, Command, CommandResult, Commands, Condition, Expiry, KeyState, Level, Operation,
-    Version, Write,
-};
 
 /// Refuses the parts of a write that contradict a condition. It needs no value, so that it can run
 /// before the body is read.

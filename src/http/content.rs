@@ -12,10 +12,10 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Method, StatusCode, Version};
+use ringdove_io::text::NotText;
 
 use super::headers::{self, elements};
 use super::problem::{Problem, UNSUPPORTED_ENCODING};
-use crate::text::NotText;
 
 /// MIME's header for base64 and the like. HTTP does not use it, but some MIME libraries send it.
 const CONTENT_TRANSFER_ENCODING: HeaderName = HeaderName::from_static("content-transfer-encoding");

@@ -6,6 +6,7 @@
 
 use hyper::HeaderMap;
 use hyper::header::{ACCEPT, HeaderName};
+use ringdove_protocol::wire::{CHANGES_MAX, ChangePage, ChangeQuery, ChangedKey, FeedCursor};
 use serde::Serialize;
 
 use super::headers;
@@ -15,7 +16,6 @@ use super::problem::Problem;
 use super::query::Query;
 use super::{FullResponse, json};
 use crate::render::json_line;
-use crate::wire::{CHANGES_MAX, ChangePage, ChangeQuery, ChangedKey, FeedCursor};
 
 /// The media type of server-sent events.
 pub(crate) const EVENT_STREAM: &str = "text/event-stream";

@@ -3,18 +3,18 @@
 use bytes::Bytes;
 use data_encoding::BASE64URL_NOPAD;
 use hyper::{HeaderMap, Method, StatusCode};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{
+    Action, Command, Commands, Consistency, HistoryCommand, HistoryError, HistoryResult, Level,
+    Operation,
+};
 use serde_json::json;
 
 use super::problem::Problem;
 use super::query::Query;
 use super::{FullResponse, headers, json, preconditions};
-use crate::key::Key;
 use crate::render::{self, history_problem, json_line, words};
-use crate::types::DataType;
-use crate::wire::{
-    Action, Command, Commands, Consistency, HistoryCommand, HistoryError, HistoryResult, Level,
-    Operation,
-};
 
 /// How many versions are listed if the client names no number.
 const DEFAULT_LIMIT: u32 = 100;

@@ -7,6 +7,10 @@ use std::hash::Hasher;
 
 use hyper::header::HeaderName;
 use hyper::{HeaderMap, Method, StatusCode};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{
+    Action, Command, CommandResult, Commands, LeaseCommand, LeaseInfo, Level, Operation,
+};
 use serde::Serialize;
 use siphasher::sip::SipHasher24;
 
@@ -17,11 +21,7 @@ use super::query::Query;
 use super::typed::errors::not_done;
 use super::writes::{operation_of, ttl_ms, writer};
 use super::{FullResponse, json};
-use crate::key::Key;
 use crate::render::{LeaseJson, json_line};
-use crate::wire::{
-    Action, Command, CommandResult, Commands, LeaseCommand, LeaseInfo, Level, Operation,
-};
 
 /// The operation that a request asks for, and the facts that its answer needs.
 pub(crate) fn operation(

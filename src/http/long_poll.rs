@@ -6,14 +6,14 @@
 
 use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, StatusCode};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Action, Operation, Read, Version, Watch, Watched};
 
 use super::headers::{set, set_short};
 use super::preconditions::{Preconditions, set_etag};
 use super::problem::Problem;
 use super::reads::{Form, KeyRead, state_response};
 use super::{FullResponse, json};
-use crate::key::Key;
-use crate::wire::{Action, Operation, Read, Version, Watch, Watched};
 
 /// A read that waits for a change.
 #[derive(Debug, Clone)]

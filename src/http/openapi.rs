@@ -12,16 +12,16 @@ pub(crate) fn document() -> &'static str {
 #[cfg(test)]
 mod tests {
     use hyper::Method;
+    use ringdove_protocol::wire::{
+        ChangeOutcome, ChangePage, ChangedKey, FeedCursor, Finding, HintStats, LogStats,
+        MemberInfo, PartitionInfo, RingInfo, RingMember, Status,
+    };
     use serde::Serialize;
     use serde_json::{Value, json};
 
     use super::*;
     use crate::http::problem::Problem;
     use crate::http::route::Route;
-    use crate::wire::{
-        ChangeOutcome, ChangePage, ChangedKey, FeedCursor, Finding, HintStats, LogStats,
-        MemberInfo, PartitionInfo, RingInfo, RingMember, Status,
-    };
 
     fn parsed() -> Value {
         serde_json::from_str(document()).expect("JSON")

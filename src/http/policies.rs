@@ -6,15 +6,15 @@
 use std::time::Duration;
 
 use hyper::StatusCode;
+use ringdove_io::text;
+use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::ring::{BucketPattern, BucketPolicy, CoordinatorChoice, Level};
 use serde::Deserialize;
 use serde_json::Number;
 
 use super::content::not_text;
 use super::problem::Problem;
 use crate::render::words::{parse_period, parse_ttl};
-use crate::ring::steps::SettingChange;
-use crate::ring::{BucketPattern, BucketPolicy, CoordinatorChoice, Level};
-use crate::text;
 
 const EXAMPLE: &str = r#"send {"read_level":"one","available":true,"ttl_ms":60000}"#;
 

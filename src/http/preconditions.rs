@@ -8,9 +8,9 @@
 
 use hyper::header::{ETAG, HeaderName, IF_MATCH, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
 use hyper::{HeaderMap, StatusCode};
+use ringdove_protocol::wire::{Condition, Version};
 
 use super::problem::Problem;
-use crate::wire::{Condition, Version};
 
 /// One entity tag of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

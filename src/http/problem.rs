@@ -5,12 +5,12 @@
 
 use hyper::header::{ACCEPT_ENCODING, ALLOW, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::{Method, StatusCode};
+use ringdove_protocol::key::KeyError;
+use ringdove_protocol::wire::{FailureCode, FailureReason};
 use serde::Serialize;
 
 use super::{FullResponse, respond};
-use crate::key::KeyError;
 use crate::render::json_line;
-use crate::wire::{FailureCode, FailureReason};
 
 /// The code of the error for a body with a content coding.
 pub(super) const UNSUPPORTED_ENCODING: &str = "unsupported_encoding";

@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::wire::{Conditions, Consistency, Level, WAIT_MS_MAX};
+
 use super::percent;
 use super::problem::Problem;
 use crate::render::parse_conditions;
 use crate::render::words::{parse_moment, parse_time_span};
-use crate::wire::{Conditions, Consistency, Level, WAIT_MS_MAX};
 
 /// The read level that makes a read a serial operation.
 const SERIAL: &str = "serial";

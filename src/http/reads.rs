@@ -6,6 +6,13 @@
 use bytes::Bytes;
 use hyper::header::ACCEPT;
 use hyper::{HeaderMap, StatusCode};
+use ringdove_client::GetResponse;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{
+    Action, Command, Commands, Get, GetReply, KeyBounds, KeyQuery, KeyState, Level, Operation,
+    Read, SiblingList, Source, TypedKeyPage,
+};
 use serde::Serialize;
 
 use super::headers::{self, CONTEXT, FLOOR, set, set_context, set_short};
@@ -15,14 +22,7 @@ use super::problem::{Problem, ProblemJson};
 use super::query::Query;
 use super::typed::errors::wrong_type;
 use super::{FullResponse, json, respond};
-use crate::client::GetResponse;
-use crate::key::Key;
 use crate::render::{self, json_line, words};
-use crate::types::DataType;
-use crate::wire::{
-    Action, Command, Commands, Get, GetReply, KeyBounds, KeyQuery, KeyState, Level, Operation,
-    Read, SiblingList, Source, TypedKeyPage,
-};
 
 /// The media type of a value.
 const OCTET_STREAM: &str = "application/octet-stream";
@@ -284,9 +284,9 @@ fn conflict(key: &Key, count: usize, read: &GetResponse) -> Problem {
 #[cfg(test)]
 mod tests {
     use hyper::header::HeaderValue;
+    use ringdove_protocol::wire::{KeyInfo, KeyPage};
 
     use super::*;
-    use crate::wire::{KeyInfo, KeyPage};
 
     #[test]
     fn a_list_goes_on_until_it_is_full() {

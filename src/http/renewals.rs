@@ -4,6 +4,9 @@
 //! being written (`writes`).
 
 use hyper::{HeaderMap, Method, StatusCode};
+use ringdove_client::RenewResponse;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Action, Conditions, Operation, Outcome, PutReply, Renew};
 
 use super::headers::{self, CONTEXT, EXPIRES_AT, FLOOR, TTL, set, set_short};
 use super::preconditions::check_unconditional;
@@ -11,10 +14,7 @@ use super::problem::Problem;
 use super::query::Query;
 use super::writes::{self, WriteSummary};
 use super::{FullResponse, json};
-use crate::client::RenewResponse;
-use crate::key::Key;
 use crate::render;
-use crate::wire::{Action, Conditions, Operation, Outcome, PutReply, Renew};
 
 /// The renewal that a PUT or DELETE asks for, and the facts that its answer needs.
 pub(crate) fn operation(

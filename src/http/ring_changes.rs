@@ -4,6 +4,10 @@
 //! command line.
 
 use hyper::StatusCode;
+use ringdove_io::security::typed_number;
+use ringdove_io::text;
+use ringdove_protocol::ring::{COPIES_MAX, Copies};
+use ringdove_protocol::wire::{ChangeSet, ProposedChange, Request};
 use serde::Deserialize;
 use serde::de::{Deserializer, Error};
 use serde_json::Value;
@@ -11,10 +15,6 @@ use serde_json::Value;
 use super::content::not_text;
 use super::problem::Problem;
 use crate::render::basis_of;
-use crate::ring::{COPIES_MAX, Copies};
-use crate::security::typed_number;
-use crate::text;
-use crate::wire::{ChangeSet, ProposedChange, Request};
 
 /// The body of a plan or change.
 #[derive(Debug, Deserialize)]
@@ -201,9 +201,10 @@ pub(crate) fn undecided(why: String) -> Problem {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::wire::Question;
+
     use super::*;
     use crate::render::plan_id;
-    use crate::wire::Question;
 
     #[test]
     fn copies_are_a_number_or_one_for_each_zone() {

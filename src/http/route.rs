@@ -5,13 +5,13 @@
 
 use hyper::Method;
 use hyper::StatusCode;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{BadPattern, BucketPattern};
 
 use super::console::Resource;
 use super::percent;
 use super::problem::Problem;
 use super::typed::Shape;
-use crate::key::Key;
-use crate::ring::{BadPattern, BucketPattern};
 
 /// The resource that a path names.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,6 +5,10 @@
 use bytes::Bytes;
 use hyper::StatusCode;
 use hyper::header::HeaderMap;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{
+    CommandResult, Condition, Operation, Transacted, Transaction, TransactionStep,
+};
 use serde::Deserialize;
 
 use super::preconditions::check_unconditional;
@@ -14,9 +18,7 @@ use super::typed::errors::not_done;
 use super::typed::fields::{bytes, invalid};
 use super::writes::{ttl_ms, writer};
 use super::{FullResponse, headers, json};
-use crate::key::Key;
 use crate::render::{StepResult, committed_json};
-use crate::wire::{CommandResult, Condition, Operation, Transacted, Transaction, TransactionStep};
 
 /// The most bytes of a body. All that a transaction may write fits into it in base64.
 pub(crate) const BODY_BYTES_MAX: usize = 6 << 20;

@@ -7,6 +7,9 @@
 use std::hash::Hasher;
 
 use hyper::{HeaderMap, Method};
+use ringdove_client::PutResponse;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Basis, NAME_BYTES_MAX, Outcome, Put, PutReply, Request, Ttl, Write};
 use siphasher::sip128::{Hasher128, SipHasher24};
 
 use super::headers::{
@@ -15,11 +18,8 @@ use super::headers::{
 use super::problem::Problem;
 use super::query::Query;
 use super::{FullResponse, json};
-use crate::client::PutResponse;
-use crate::key::Key;
 use crate::render;
 use crate::render::words::{self, parse_ttl};
-use crate::wire::{Basis, NAME_BYTES_MAX, Outcome, Put, PutReply, Request, Ttl, Write};
 
 /// The writer's name if the client has none.
 const WRITER_UNNAMED: &str = "http";

@@ -3,12 +3,12 @@
 //! Invariant: tables are read without their metamethods, and every value counts as a step.
 
 use mlua::{Lua, Table, Value};
+use ringdove_protocol::wire::{SCRIPT_MEMORY_MAX, ScriptFailure};
 use serde::de::DeserializeSeed;
 
 use super::decoder::{BYTES_PER_STEP, Decoder};
 use super::errors::placed;
 use super::meter::Meter;
-use crate::wire::{SCRIPT_MEMORY_MAX, ScriptFailure};
 
 /// How deeply tables may be nested. The parser has the same limit, and Redis has a higher one.
 const DEPTH_MAX: usize = 127;

@@ -6,14 +6,14 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use mlua::{FromLuaMulti, Function, IntoLuaMulti, Lua, MultiValue, Scope, Table, Value};
+use ringdove_core::resp::{RedisCall, ScriptValue};
+use ringdove_protocol::wire::ScriptBudget;
 use sha1::Sha1;
 
 use super::errors::{coded, is_coded, message, of_function, script_line};
 use super::meter::Meter;
 use super::strings::Strings;
 use super::{json, msgpack, values};
-use crate::resp::{RedisCall, ScriptValue};
-use crate::wire::ScriptBudget;
 
 /// The steps that a Redis command counts as, apart from its arguments and its reply.
 const CALL_STEPS: u64 = 50;

@@ -6,9 +6,9 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use mlua::{Error, Value};
+use ringdove_protocol::wire::{ScriptBudget, ScriptFailure};
 
 use super::errors::cause;
-use crate::wire::{ScriptBudget, ScriptFailure};
 
 /// What a running script has left.
 #[derive(Debug)]

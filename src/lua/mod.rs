@@ -27,10 +27,10 @@ use std::rc::Rc;
 use mlua::chunk::ChunkMode;
 use mlua::{Function, HookTriggers, Lua, StdLib, Value, VmState};
 
-use crate::resp::{Interpreter, Program, RedisCall, ScriptValue};
-use crate::wire::{ScriptBudget, ScriptFailure};
 use errors::SCRIPT_NAME;
 use meter::Meter;
+use ringdove_core::resp::{Interpreter, Program, RedisCall, ScriptValue};
+use ringdove_protocol::wire::{ScriptBudget, ScriptFailure};
 use states::{Sandbox, new_state};
 
 /// The instructions between two checks of the limits. They are few, because one instruction on a

@@ -5,6 +5,7 @@
 use std::io::{self, Cursor};
 
 use mlua::{Lua, Table, Value};
+use ringdove_protocol::wire::{SCRIPT_MEMORY_MAX, ScriptFailure};
 use rmp::encode;
 use rmp_serde::decode::Error;
 use serde::de::DeserializeSeed;
@@ -12,7 +13,6 @@ use serde::de::DeserializeSeed;
 use super::decoder::{BYTES_PER_STEP, Decoder};
 use super::errors::placed;
 use super::meter::Meter;
-use crate::wire::{SCRIPT_MEMORY_MAX, ScriptFailure};
 
 /// As in Redis, a table that is nested this deeply is written as nil.
 const PACKED_DEPTH_MAX: usize = 16;

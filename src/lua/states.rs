@@ -11,9 +11,9 @@ use std::sync::OnceLock;
 
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, StdLib, Table, Value};
+use ringdove_protocol::wire::{SCRIPT_MEMORY_MAX, ScriptBudget};
 
 use super::library::{self, Run};
-use crate::wire::{SCRIPT_MEMORY_MAX, ScriptBudget};
 
 /// The most buckets for which a thread keeps a state.
 const KEPT_MAX: usize = 8;

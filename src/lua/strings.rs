@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use mlua::{Lua, LuaString, MultiValue, Value};
+use ringdove_protocol::wire::{SCRIPT_MEMORY_MAX, ScriptFailure};
 
 use super::errors::placed;
 use super::meter::Meter;
 use super::patterns::{self, Capture, Failure, Found, Mode};
-use crate::wire::{SCRIPT_MEMORY_MAX, ScriptFailure};
 
 /// `string.find` takes a pattern without any of these bytes for plain text.
 const SPECIAL: &[u8] = b"^$*+?.([%-";

@@ -4,10 +4,10 @@
 
 use bytes::Bytes;
 use mlua::{Lua, Table, Value};
+use ringdove_core::resp::{Arguments, ScriptValue};
+use ringdove_protocol::wire::{SCRIPT_MEMORY_MAX, ScriptFailure};
 
 use super::meter::Meter;
-use crate::resp::{Arguments, ScriptValue};
-use crate::wire::{SCRIPT_MEMORY_MAX, ScriptFailure};
 
 /// How deeply the tables of a reply may be nested. A table may contain itself.
 const DEPTH_MAX: usize = 64;

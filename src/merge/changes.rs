@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::wire::ShownValue;
+
 use super::json::Json;
 use super::union::{step, virtual_ancestor};
-use crate::wire::ShownValue;
 
 /// The most changes of one sibling that are named.
 const CHANGES_MAX: usize = 20;

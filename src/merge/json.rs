@@ -10,10 +10,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use ringdove_io::text;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
-
-use crate::text;
 
 /// The deepest nesting that is accepted.
 const DEPTH_MAX: usize = 128;

@@ -15,7 +15,7 @@ use bytes::Bytes;
 pub(crate) use self::changes::changes;
 use self::json::Json;
 pub(crate) use self::union::{Conflict, Lists};
-use crate::wire::{Ancestry, ShownValue};
+use ringdove_protocol::wire::{Ancestry, ShownValue};
 
 /// Why siblings were not merged.
 #[derive(Debug, Clone, PartialEq, Eq)]

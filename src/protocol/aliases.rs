@@ -27,6 +27,12 @@ macro_rules! released_names {
         #[doc(hidden)]
         pub use self::{EndpointError as Tried, GetResponse as Got, PutResponse as PutDone};
     };
+    (core) => {
+        #[doc(hidden)]
+        pub use $crate::{
+            causality, fields, key, pack, released_names, ring, rules, shell, timeouts, types, wire,
+        };
+    };
     (resp) => {
         #[doc(hidden)]
         pub use self::NodeStats as Figures;

@@ -5,10 +5,6 @@
 
 #![cfg_attr(not(feature = "node"), allow(dead_code, reason = "it serves the parts of a node"))]
 
-// Some test files are also included by other crates, and call the crate with these modules `ringdove`.
-#[cfg(test)]
-extern crate self as ringdove;
-
 pub mod checksum;
 pub mod fields;
 pub mod key;
@@ -22,10 +18,7 @@ pub mod ring;
 pub mod types;
 pub mod wire;
 
+#[cfg(any(feature = "node", test))]
+pub mod testing;
+
 mod aliases;
-#[cfg(test)]
-#[path = "../core/histories.rs"]
-mod histories;
-#[cfg(test)]
-#[path = "../core/rings.rs"]
-mod rings;

@@ -1,12 +1,12 @@
 //! The common ancestor of siblings, and what each of them has changed, as text and JSON.
 
+use ringdove_protocol::wire::Ancestry;
 use serde::Serialize;
 
 use super::paint::Paint;
 use super::values::{LiveValue, ValueJson};
 use super::words::{preview, time, wrapped};
 use crate::merge::{Lists, MergeError, changes, merge_by_history};
-use crate::wire::Ancestry;
 
 /// What the sibling with an index has changed since the common ancestor. If it shares a later ancestor
 /// with some others, the changes since that one follow, because the merge goes by them.

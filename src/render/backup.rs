@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
+use ringdove_core::storage::{BackupSummary, CheckReport, Damage, Origin};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::shell;
 use serde::Serialize;
 
 use super::words::{count, size, time};
 use super::{JsonBytes, json_line};
-use crate::key::Key;
-use crate::shell;
-use crate::storage::{BackupSummary, CheckReport, Damage, Origin};
 
 /// The most keys that are listed for a damaged place.
 const KEYS_SHOWN: usize = 10;

@@ -2,11 +2,11 @@
 
 use std::num::NonZeroU128;
 
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::wire::Version;
 use serde::Serialize;
 
 use super::json_line;
-use crate::causality::Dot;
-use crate::wire::Version;
 
 /// A write that was done, as `{outcome, version, dot, context}`. The dot of a delete is null.
 pub(crate) fn applied_json(version: Version, dot: Option<Dot>, context: &[u8]) -> String {

@@ -1,6 +1,6 @@
 //! How answers name data types and show scores.
 
-use crate::types::{DataType, Score};
+use ringdove_protocol::types::{DataType, Score};
 
 /// The name of a type, which is also that of its command.
 pub(crate) fn family(data_type: DataType) -> &'static str {

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::wire::Finding;
+
 use super::paint::Paint;
 use super::words::{ago, wrapped};
-use crate::wire::Finding;
 
 /// One paragraph for each finding, the most serious first.
 pub(crate) fn doctor_text(findings: &[Finding], width: usize, paint: Paint) -> String {

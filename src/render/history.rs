@@ -1,5 +1,10 @@
 //! The versions of a key and its past as text and JSON, and the words for the errors of history.
 
+use ringdove_protocol::causality::{Actor, Dot};
+use ringdove_protocol::types::{Content, DataType};
+use ringdove_protocol::wire::{HistoryError, KeyVersion, VersionPage, VersionPlace, WriteKind};
+#[cfg(feature = "http")]
+use ringdove_protocol::wire::{PastMember, PastPage};
 use serde::Serialize;
 
 use super::columns::columns;
@@ -8,11 +13,6 @@ use super::paint::Paint;
 use super::values::{LiveValue, ValueJson};
 use super::words::{preview, time};
 use super::{JsonBytes, family, json_line, score_json};
-use crate::causality::{Actor, Dot};
-use crate::types::{Content, DataType};
-use crate::wire::{HistoryError, KeyVersion, VersionPage, VersionPlace, WriteKind};
-#[cfg(feature = "http")]
-use crate::wire::{PastMember, PastPage};
 
 /// The writer's name of a revert. A repeated revert knows its earlier writes by it.
 pub(crate) fn revert_writer(to_ms: u64) -> String {

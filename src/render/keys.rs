@@ -1,9 +1,9 @@
 //! Keys in lists, as text and JSON.
 
+use ringdove_protocol::wire::{KeyTypes, TypedKey, TypedKeyPage};
 use serde::Serialize;
 
 use super::{JsonBytes, json_line};
-use crate::wire::{KeyTypes, TypedKey, TypedKeyPage};
 
 /// A listed key as `{bucket, key, siblings}`. A key that is not UTF-8 is in `key_base64`.
 /// Unless it has only plain values, `data_types` says what it holds.

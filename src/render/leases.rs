@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::LeaseInfo;
 use serde::Serialize;
 
 use super::keys::key_text;
 use super::words::time_between;
 use super::{JsonBytes, json_line};
-use crate::key::Key;
-use crate::wire::LeaseInfo;
 
 /// A lease as `{fence, holder, remaining_ms}`.
 #[derive(Serialize)]

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::wire::{MemberInfo, PlacementInfo};
+
 use super::columns::columns;
 use super::paint::Paint;
 use super::placement::copies_text;
 use super::words::{ago, wrapped};
-use crate::wire::{MemberInfo, PlacementInfo};
 
 /// The index of the column with the weights.
 const WEIGHT: usize = 4;

@@ -2,13 +2,13 @@
 //!
 //! Invariant: in text, a cluster with one number of copies and no unfinished change adds nothing.
 
+use ringdove_protocol::ring::Copies;
+use ringdove_protocol::wire::{MemberInfo, PlacementInfo, ZoneChange, ZoneInfo};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::json_line;
 use super::words::count;
-use crate::ring::Copies;
-use crate::wire::{MemberInfo, PlacementInfo, ZoneChange, ZoneInfo};
 
 /// Copies in JSON: a number, or an object with a number for each zone.
 pub(super) fn copies_json(copies: &Copies) -> Value {

@@ -1,5 +1,7 @@
 //! A plan as text: the shares before and after, and the data that moves.
 
+use ringdove_protocol::ring::SLOTS;
+use ringdove_protocol::wire::{ChangePlan, PlanInfo, PlanWarning, PlannedMember};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -8,8 +10,6 @@ use super::json_line;
 use super::paint::Paint;
 use super::placement::copies_json;
 use super::words::{count, grouped, members, size, wrapped};
-use crate::ring::SLOTS;
-use crate::wire::{ChangePlan, PlanInfo, PlanWarning, PlannedMember};
 
 /// The assumed rate at which a member copies or sends data, in bytes per second.
 pub(crate) const COPY_RATE: u64 = 50_000_000;

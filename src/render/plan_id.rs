@@ -4,10 +4,9 @@
 
 use std::hash::Hasher;
 
+use ringdove_protocol::pack::pack;
+use ringdove_protocol::wire::ChangeSet;
 use siphasher::sip::SipHasher24;
-
-use crate::pack::pack;
-use crate::wire::ChangeSet;
 
 /// The ID of a plan: `basis`, which identifies the ring that it was made from, and a hash of its
 /// changes.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::{BucketPattern, BucketPolicy, Level, Policies, RedisSettings};
+use ringdove_protocol::shell;
 use serde::Serialize;
 
 use super::columns::columns;
 use super::json_line;
 use super::paint::Paint;
-use crate::ring::{BucketPattern, BucketPolicy, Level, Policies, RedisSettings};
-use crate::shell;
 
 /// The names of the options that a policy has.
 fn options(policy: &BucketPolicy) -> impl Iterator<Item = &'static str> + use<> {

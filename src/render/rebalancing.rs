@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::ring::Copies;
+use ringdove_protocol::wire::{ChangeOutcome, PartitionInfo, ProposedChange, RingInfo};
+
 use super::paint::Paint;
 use super::words::{count, grouped};
-use crate::ring::Copies;
-use crate::wire::{ChangeOutcome, PartitionInfo, ProposedChange, RingInfo};
 
 /// The width of a bar in characters.
 const BAR: usize = 30;

@@ -1,10 +1,10 @@
 //! A change of a key's TTL: its conditions as users write them, and its result.
 
+use ringdove_protocol::wire::Conditions;
 use serde::Serialize;
 
 use super::json_line;
 use super::values::Acks;
-use crate::wire::Conditions;
 
 /// Parses a comma-separated list of conditions, with Ringdove's names or those of Redis.
 pub(crate) fn parse_conditions(text: &str) -> Result<Conditions, String> {

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::ring::SLOTS;
+use ringdove_protocol::wire::{PartitionInfo, PlacementInfo, RingInfo};
+
 use super::columns::{columns, plain_columns};
 use super::paint::Paint;
 use super::placement::{copies_held, copies_text};
 use super::words::{count, grouped, members as named, wrapped};
-use crate::ring::SLOTS;
-use crate::wire::{PartitionInfo, PlacementInfo, RingInfo};
 
 /// The number of columns for the slots, where the terminal is wide enough.
 const WIDTH: usize = 64;

@@ -1,12 +1,13 @@
 //! `siblings list` as text and JSON.
 
+use ringdove_protocol::wire::SiblingList;
+
 use super::columns::columns;
 use super::json_line;
 use super::keys::{KeyJson, key_text};
 use super::paint::Paint;
 use super::values::command_with_key;
 use super::words::{count, list};
-use crate::wire::SiblingList;
 
 /// A table of the keys with conflicting values, and the command that shows the first. `complete`
 /// adds the user's connection flags to that command.

@@ -1,12 +1,12 @@
 //! `status` as JSON, and as text: the health, the most serious problems, then the figures.
 
+use ringdove_protocol::wire::{KeyCacheInfo, LogStats, PlacementInfo, Status};
 use serde::Serialize;
 
 use super::columns::columns;
 use super::paint::Paint;
 use super::placement::{copies_held, copies_text, json_with_placement};
 use super::words::{count, list, size, wrapped};
-use crate::wire::{KeyCacheInfo, LogStats, PlacementInfo, Status};
 
 /// The most entries of a rebalancing that are shown. There may be two for each member.
 const MOVES_SHOWN: usize = 4;

@@ -1,5 +1,6 @@
 //! The hottest keys and the slowest recent requests, as text and JSON.
 
+use ringdove_protocol::wire::{Activity, ClientFront, HotKey, SlowRequest};
 use serde::Serialize;
 
 use super::columns::columns;
@@ -7,7 +8,6 @@ use super::keys::key_text;
 use super::paint::Paint;
 use super::words::{grouped, list, time, time_of_day};
 use super::{JsonBytes, json_line};
-use crate::wire::{Activity, ClientFront, HotKey, SlowRequest};
 
 /// How many entries of each list are shown by default.
 pub(crate) const DEFAULT_TOP: u32 = 10;

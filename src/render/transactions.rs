@@ -1,13 +1,13 @@
 //! The outcome of a transaction as JSON.
 
+use ringdove_client::Versioned;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::values::{state_form, with_version};
 use super::{JsonBytes, family, json_line};
-use crate::client::Versioned;
-use crate::key::Key;
-use crate::types::DataType;
 
 /// One step of a committed transaction.
 pub(crate) struct StepResult {

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ringdove_client::{GetResponse, PutResponse, Versioned};
+use ringdove_protocol::key::{DEFAULT_BUCKET, Key};
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::{Outcome, ShownValue, Source, StoredLease, Version};
 use serde::Serialize;
 
 use super::paint::Paint;
 use super::words;
 use super::{JsonBytes, json_line};
-use crate::client::{GetResponse, PutResponse, Versioned};
-use crate::key::{DEFAULT_BUCKET, Key};
-use crate::shell;
-use crate::wire::{Outcome, ShownValue, Source, StoredLease, Version};
 
 /// A key's live values in the order of their displayed numbers: by timestamp, then by dot.
 #[derive(Debug, Clone)]
@@ -48,7 +48,10 @@ impl From<&ShownValue> for LiveValue {
 
 impl NumberedValues {
     pub(crate) fn of(reply: &GetResponse) -> Self {
-        let value = |(dot, value): &(crate::causality::Dot, crate::causality::Value)| LiveValue {
+        let value = |(dot, value): &(
+            ringdove_protocol::causality::Dot,
+            ringdove_protocol::causality::Value,
+        )| LiveValue {
             dot: dot.to_string(),
             member: dot.actor.member(),
             written_by: value.meta.writer.clone(),

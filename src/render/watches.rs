@@ -3,14 +3,14 @@
 //! Invariant: no key or value can end a line or add a column, because control characters are
 //! escaped.
 
+use ringdove_client::{FeedEvent, Versioned};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{ChangedKey, FeedCursor};
 use serde::Serialize;
 
 use super::keys::key_text;
 use super::values::{NumberedValues, state_form, with_version};
 use super::{JsonBytes, json_line};
-use crate::client::{FeedEvent, Versioned};
-use crate::key::Key;
-use crate::wire::{ChangedKey, FeedCursor};
 
 /// A key's state as its version, the word `kind` and its values, with tabs between them.
 pub(crate) fn state_line(state: &Versioned, kind: &str) -> String {

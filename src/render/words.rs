@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// The limits of a history's period. The last second cannot be read yet, so a shorter one is useless.
 const PERIOD_MIN: Duration = Duration::from_secs(2);
-const PERIOD_MAX: Duration = Duration::from_millis(crate::ring::HISTORY_MAX_MS);
+const PERIOD_MAX: Duration = Duration::from_millis(ringdove_protocol::ring::HISTORY_MAX_MS);
 
 /// A number with its noun: `1 key`, `2 keys`, `1,204 keys`.
 pub(crate) fn count(number: u64, one: &str, many: &str) -> String {
@@ -430,6 +430,9 @@ mod tests {
             ["put", "k", "a b", "c\"d", "e f", ""]
         );
         assert_eq!(split("put 'k"), Err(OpenQuote));
-        assert_eq!(words(&format!("get {}", crate::shell::quote("it's"))), ["get", "it's"]);
+        assert_eq!(
+            words(&format!("get {}", ringdove_protocol::shell::quote("it's"))),
+            ["get", "it's"]
+        );
     }
 }

@@ -15,12 +15,13 @@
 //! [`ControlEvent::ActorsSeen`]: super::queues::control_mailbox::ControlEvent::ActorsSeen
 //! [`ControlEvent::RetirementVotes`]: super::queues::control_mailbox::ControlEvent::RetirementVotes
 
+use ringdove_core::control::ControlState;
+use ringdove_core::storage::Store;
+use ringdove_protocol::causality::Actor;
+
 use super::data::config::StartError;
 use super::queues::inbox::{Completion, Mailbox};
 use super::state::driver_context::DriverContext;
-use crate::causality::Actor;
-use crate::control::ControlState;
-use crate::storage::Store;
 
 /// Asks every shard of this node to refuse new writes of `actors`, and to vote on their retirement.
 pub(super) fn fence_on_all_shards(drivers: &[Mailbox], actors: &[Actor]) {

@@ -33,7 +33,7 @@ mod requests;
 mod state;
 
 #[cfg(feature = "cli")]
-pub(crate) use crate::control::SECURE;
+pub(crate) use auth::access::AUDIT_TARGET;
 #[cfg(all(feature = "cli", feature = "http"))]
 pub(crate) use console_proxy::{ConsoleProxy, DemoControls, ProxyTimeouts, Upstream};
 pub use data::backup::{
@@ -63,20 +63,20 @@ pub(crate) use network::socket_owner::owner_in as socket_owner_in;
 pub use node::Node;
 #[cfg(feature = "cli")]
 pub(crate) use node::OwnStatus;
+#[cfg(feature = "cli")]
+pub(crate) use ringdove_core::control::SECURE;
 
 // The types that the items above name, so that a program needs none of the internal modules.
 #[doc(inline)]
-pub use crate::control::ConfigError;
+pub use ringdove_core::control::ConfigError;
 #[doc(inline)]
-pub use crate::ring::NodeId;
-#[doc(inline)]
-pub use crate::storage::{
+pub use ringdove_core::storage::{
     BackupError, BackupSummary, CheckReport, Damage, DirectoryError, Manifest, MetaFiles,
     StoreError,
 };
 #[doc(inline)]
-pub use crate::wire::HintStats;
-#[cfg(feature = "cli")]
-pub(crate) use auth::access::AUDIT_TARGET;
+pub use ringdove_protocol::ring::NodeId;
+#[doc(inline)]
+pub use ringdove_protocol::wire::HintStats;
 
-ringdove_core::released_names!(server);
+ringdove_protocol::released_names!(server);

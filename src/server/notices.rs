@@ -24,7 +24,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::control::Notice;
+use ringdove_core::control::Notice;
 
 /// Further notices of a code are dropped, so that a failing disk cannot fill the memory or the
 /// output of `doctor`.
@@ -96,8 +96,9 @@ impl Notices {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_core::control::Severity;
+
     use super::*;
-    use crate::control::Severity;
 
     fn unreadable(about: impl ToString) -> Notice {
         Notice::new("unreadable", Severity::Bad, "A file is unreadable.").about(about.to_string())

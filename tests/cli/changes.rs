@@ -1,7 +1,7 @@
 //! Ring changes with an unknown outcome, and a change that removes the node which was asked to make
 //! it.
 
-use ringdove::wire::{Answer, Message, Question};
+use ringdove_protocol::wire::{Answer, Message, Question};
 
 use super::played::Port;
 use super::process::{Ended, Peer, directory, ringdove};

@@ -3,7 +3,7 @@
 use std::fs::{Permissions, read_to_string};
 use std::os::unix::fs::PermissionsExt;
 
-use ringdove::wire::PROTOCOL_MAX;
+use ringdove_protocol::wire::PROTOCOL_MAX;
 
 use crate::process::{Peer, directory, run};
 

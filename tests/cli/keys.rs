@@ -4,8 +4,10 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 
-use ringdove::causality::{Actor, Dot, Value as Written};
-use ringdove::wire::{Answer, GetReply, KeyInfo, KeyPage, Level, Message, Question, Source};
+use ringdove_protocol::causality::{Actor, Dot, Value as Written};
+use ringdove_protocol::wire::{
+    Answer, GetReply, KeyInfo, KeyPage, Level, Message, Question, Source,
+};
 use serde_json::Value;
 
 use super::played::Port;

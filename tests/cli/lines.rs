@@ -1,7 +1,7 @@
 //! `put --lines` and `get --lines`: `put` accepts the output of `get`, and the last line of a key
 //! wins.
 
-use ringdove::wire::{Failure, FailureCode, Message};
+use ringdove_protocol::wire::{Failure, FailureCode, Message};
 
 use super::played::{Port, written};
 use super::process::{Ended, Peer, directory, ringdove};

@@ -5,8 +5,8 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 
 use bytes::{Bytes, BytesMut};
-use ringdove::ring::{ClusterId, MemberNumber, NodeId};
-use ringdove::wire::{
+use ringdove_protocol::ring::{ClusterId, MemberNumber, NodeId};
+use ringdove_protocol::wire::{
     self, Failure, FailureCode, Frame, Greeting, Header, Message, Outcome, PutReply, Welcome,
 };
 

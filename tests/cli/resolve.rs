@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use ringdove::causality::{Actor, Dot, Value as Written};
-use ringdove::wire::{Failure, FailureCode, GetReply, Message, Outcome, PutReply, Source};
+use ringdove_protocol::causality::{Actor, Dot, Value as Written};
+use ringdove_protocol::wire::{Failure, FailureCode, GetReply, Message, Outcome, PutReply, Source};
 
 use super::played::{Port, written};
 use super::process::{Ended, Peer, directory, ringdove, run};

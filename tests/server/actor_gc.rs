@@ -3,7 +3,7 @@
 use std::fs;
 
 use ringdove::rt;
-use ringdove::wire::{Answer, Level, Question};
+use ringdove_protocol::wire::{Answer, Level, Question};
 
 use super::{Cluster, eventually, get, key, values};
 

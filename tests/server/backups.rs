@@ -5,11 +5,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ringdove::control::ControlState;
 use ringdove::rt;
 use ringdove::server::{NodeConfig, StartError, back_up, restore, restore_detached, verify};
-use ringdove::storage::MetaFiles;
-use ringdove::wire::Level;
+use ringdove_core::control::ControlState;
+use ringdove_core::storage::MetaFiles;
+use ringdove_protocol::wire::Level;
 
 use super::{Cluster, eventually, free_addr, get, key, put, values};
 use crate::start_node;
@@ -64,7 +64,7 @@ impl Cluster {
         assert_eq!(self.read(0, "cart"), ["tea"]);
     }
 
-    fn id(&self, node: usize) -> ringdove::ring::NodeId {
+    fn id(&self, node: usize) -> ringdove_protocol::ring::NodeId {
         self.nodes[node].as_ref().unwrap().id()
     }
 }

@@ -2,7 +2,7 @@
 
 use ringdove::client::Client;
 use ringdove::rt;
-use ringdove::wire::{Answer, Level, Question, Status};
+use ringdove_protocol::wire::{Answer, Level, Question, Status};
 
 use super::{Cluster, eventually, key};
 

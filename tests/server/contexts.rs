@@ -1,8 +1,8 @@
 //! The contexts that writes return.
 
-use ringdove::ring::Token;
 use ringdove::rt::block_on;
-use ringdove::wire::Level;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::Level;
 
 use super::{Cluster, get, key, put, values};
 

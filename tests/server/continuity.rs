@@ -6,9 +6,9 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-use ringdove::causality::Dot;
 use ringdove::client::Client;
 use ringdove::rt;
+use ringdove_protocol::causality::Dot;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::key;

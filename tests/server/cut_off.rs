@@ -1,6 +1,6 @@
 //! What a node says about members that it cannot reach.
 
-use ringdove::wire::Status;
+use ringdove_protocol::wire::Status;
 
 use crate::Cluster;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ringdove::client::Client;
 use ringdove::rt;
 use ringdove::server::{NodeConfig, StartError, SyncMode};
-use ringdove::wire::{Answer, Level, Question};
+use ringdove_protocol::wire::{Answer, Level, Question};
 
 use super::{Cluster, eventually, free_addr, get, key, put, values};
 use crate::start_node;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ringdove::client::Client;
 use ringdove::rt;
-use ringdove::wire::{Answer, Level, Question};
+use ringdove_protocol::wire::{Answer, Level, Question};
 
 use super::http::Http;
 use super::redis::Redis;

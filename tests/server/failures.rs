@@ -6,10 +6,10 @@ use std::net::{SocketAddr, TcpStream};
 
 use bytes::{Bytes, BytesMut};
 use ringdove::client::{ClientError, FailureReason, ProposedChange, RequestError, RingRequest};
-use ringdove::ring::{Epoch, Token};
 use ringdove::rt;
 use ringdove::server::NodeConfig;
-use ringdove::wire::{
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{
     self, Basis, Failure, FailureCode, Frame, Greeting, Header, Hello, Kind, Level, Message,
     PROTOCOL_FAILURE_REASONS, Purpose, Put, Question, Response,
 };

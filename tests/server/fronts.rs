@@ -7,7 +7,7 @@ use data_encoding::BASE64URL_NOPAD;
 use ringdove::client::{Client, ClientError};
 use ringdove::key::Key;
 use ringdove::rt;
-use ringdove::wire::{FailureCode, Level};
+use ringdove_protocol::wire::{FailureCode, Level};
 use serde_json::Value as Json;
 
 use super::Cluster;

@@ -6,8 +6,8 @@ use std::process::Command;
 use ringdove::client::{Client, ClientError};
 use ringdove::rt;
 use ringdove::server::{NodeConfig, back_up};
-use ringdove::storage::{BackupError, lacks_room};
-use ringdove::wire::{Answer, FailureCode, Level, ProposedChange, Question, Status};
+use ringdove_core::storage::{BackupError, lacks_room};
+use ringdove_protocol::wire::{Answer, FailureCode, Level, ProposedChange, Question, Status};
 
 use super::redis::{Redis, Reply};
 use super::salvage::{damage, set_aside};
@@ -59,7 +59,7 @@ impl Drop for SmallDisk {
 #[ignore = "needs root, to mount a small file system"]
 fn a_file_system_that_does_not_know_its_size_is_not_full() {
     let disk = SmallDisk::mount(0);
-    assert_eq!(ringdove::storage::free_bytes(disk.0.path()), None);
+    assert_eq!(ringdove_core::storage::free_bytes(disk.0.path()), None);
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn a_leave_that_does_not_fit_waits_without_taking_the_space_of_clients_and_can_b
         Ok(Answer::Doctor(findings)) if findings.iter().any(|it| it.code == "no-room") => Ok(()),
         other => Err(format!("{other:?}")),
     });
-    let free = || ringdove::storage::free_bytes(disk.0.path()).unwrap();
+    let free = || ringdove_core::storage::free_bytes(disk.0.path()).unwrap();
     let free_while_waiting = free();
     (0..30).for_each(|number| put(&client, &format!("small{number}"), &value[..4_000], Level::All));
     assert_eq!(cluster.http(0, "GET /health/ready", "").status, 200);

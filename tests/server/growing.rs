@@ -16,10 +16,11 @@ use std::time::{Duration, Instant};
 use ringdove::client::{Client, ClientError};
 use ringdove::key::Key;
 use ringdove::rt;
-use ringdove::wire::{Level, RingInfo};
+use ringdove_protocol::testing::histories;
+use ringdove_protocol::wire::{Level, RingInfo};
 
 use super::peers::Peer;
-use super::{eventually, free_addr, histories};
+use super::{eventually, free_addr};
 use crate::tools::client_options;
 
 /// The number of keys that are loaded before any rebalancing, unless the environment overrides it.
@@ -343,7 +344,7 @@ fn replicas_moved(before: &RingInfo, after: &RingInfo) -> Vec<(usize, usize)> {
         let at = before.partitions.partition_point(|partition| partition.first <= first) - 1;
         &before.partitions[at].owners
     };
-    let new = |at: &ringdove::wire::PartitionInfo| {
+    let new = |at: &ringdove_protocol::wire::PartitionInfo| {
         let old = replicas_at(at.first);
         let replicas = at.owners.iter().filter(|replica| !old.contains(replica)).count();
         (replicas, replicas * usize::from(at.slots))
@@ -408,7 +409,7 @@ fn three_grow_to_six_and_shrink_to_four_under_load_though_leaders_are_killed() {
     farm.peer().command(&["apply", "leave", "n1", "n4"]).unwrap();
     farm.kill_the_leader(&six, 20);
     let four = farm.rest(4);
-    let left = |at: &ringdove::wire::PartitionInfo| {
+    let left = |at: &ringdove_protocol::wire::PartitionInfo| {
         at.owners.iter().filter(|name| ["n1", "n4"].contains(&name.as_str())).count()
             * usize::from(at.slots)
     };

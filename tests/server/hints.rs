@@ -2,7 +2,7 @@
 
 use ringdove::client::Client;
 use ringdove::rt;
-use ringdove::wire::{Answer, HintStats, Level, Question};
+use ringdove_protocol::wire::{Answer, HintStats, Level, Question};
 
 use super::{Cluster, eventually, key, put};
 

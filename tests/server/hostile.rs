@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::BytesMut;
 use ringdove::client::Client;
-use ringdove::ring::{Epoch, Token};
 use ringdove::rt;
 use ringdove::server::{Limits, NodeConfig};
-use ringdove::wire::{
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{
     self, FailureCode, Frame, Get, Greeting, Hello, Level, Message, PeerMessage, Purpose, Refusal,
 };
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use ringdove::rt;
-use ringdove::wire::{Answer, Level, MemberInfo, Question};
+use ringdove_protocol::wire::{Answer, Level, MemberInfo, Question};
 
 use super::peers::Peer;
 use super::{eventually, free_addr, get, put, values};

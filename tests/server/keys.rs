@@ -3,7 +3,7 @@
 
 use ringdove::client::Client;
 use ringdove::rt;
-use ringdove::wire::{Answer, KeyPage, Level, Question};
+use ringdove_protocol::wire::{Answer, KeyPage, Level, Question};
 
 use super::http::Http;
 use super::redis::{Redis, Reply};

@@ -3,9 +3,9 @@
 use std::net::UdpSocket;
 
 use bytes::Bytes;
-use ringdove::resp::{Chunks, Parser, Session, Settings};
 use ringdove::server::{Node, NodeConfig};
-use ringdove::wire::{Answer, KeyInfo, KeyPage, Response};
+use ringdove_core::resp::{Chunks, Parser, Session, Settings};
+use ringdove_protocol::wire::{Answer, KeyInfo, KeyPage, Response};
 
 use crate::free_addr;
 use crate::try_start;

@@ -4,7 +4,7 @@ use std::fs;
 
 use ringdove::rt;
 use ringdove::server::NodeConfig;
-use ringdove::wire::{Answer, Level, ProposedChange, Question};
+use ringdove_protocol::wire::{Answer, Level, ProposedChange, Question};
 
 use super::{Cluster, eventually, get, put, values};
 use crate::start_node;

@@ -19,8 +19,6 @@ mod fronts;
 mod full_disk;
 mod growing;
 mod hints;
-#[path = "../../src/core/histories.rs"]
-mod histories;
 mod hostile;
 mod http;
 mod joining;
@@ -58,7 +56,7 @@ use ringdove::key::Key;
 use ringdove::rt;
 use ringdove::security::{Credentials, Secrets};
 use ringdove::server::{DirectoryError, Links, Node, NodeConfig, NodeOptions, StartError};
-use ringdove::wire::{Answer, FailureCode, Level, Question, Status};
+use ringdove_protocol::wire::{Answer, FailureCode, Level, Question, Status};
 use tempfile::TempDir;
 
 use tools::{TIMEOUT, client_options, free_addr, node_options};

@@ -4,7 +4,7 @@
 use ringdove::client::ClientError;
 use ringdove::rt;
 use ringdove::server::NodeConfig;
-use ringdove::wire::{Answer, Level, Question};
+use ringdove_protocol::wire::{Answer, Level, Question};
 
 use super::http::Http;
 use super::redis::{Redis, Reply};

@@ -82,7 +82,7 @@ fn openapi_describes_what_a_node_does() {
     let node = start_node(config);
     let settings = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/openapi");
     let url = format!("http://{}", node.addr());
-    let examples = if super::histories::all() { "25" } else { "5" };
+    let examples = if ringdove_protocol::testing::histories::all() { "25" } else { "5" };
     let mut test = Command::new(installed("python/bin/schemathesis"));
     // schemathesis writes its findings beside the node's data.
     test.env("SCHEMATHESIS_HOOKS", settings.join("hooks.py")).env("PYTHONDONTWRITEBYTECODE", "1");

@@ -3,7 +3,7 @@
 
 use ringdove::client::Client;
 use ringdove::rt;
-use ringdove::wire::Level;
+use ringdove_protocol::wire::Level;
 
 use super::{Cluster, get, key, values};
 

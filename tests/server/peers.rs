@@ -9,7 +9,7 @@ use std::process::{Child, Stdio};
 
 use ringdove::client::Client;
 use ringdove::rt;
-use ringdove::wire::{Answer, MemberInfo, Question, RingInfo};
+use ringdove_protocol::wire::{Answer, MemberInfo, Question, RingInfo};
 
 use super::eventually;
 use crate::tools::client_options;

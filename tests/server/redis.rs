@@ -33,7 +33,7 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use ringdove::server::{Fronts, NodeConfig};
-use ringdove::wire::{Answer, Level, Question};
+use ringdove_protocol::wire::{Answer, Level, Question};
 
 use super::{Cluster, TIMEOUT, eventually, free_addr, get, key, put, values};
 use crate::start_node;

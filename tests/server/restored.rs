@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use ringdove::rt;
 use ringdove::server::{NodeConfig, StartError};
-use ringdove::wire::{Answer, Finding, Level, Question};
+use ringdove_protocol::wire::{Answer, Finding, Level, Question};
 
 use super::{Cluster, eventually, get, put, values};
 use crate::start_node;

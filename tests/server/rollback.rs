@@ -6,7 +6,7 @@ use std::process::Command;
 use ringdove::client::ClientError;
 use ringdove::rt;
 use ringdove::server::{NodeConfig, StartError};
-use ringdove::wire::{Answer, FailureCode, Level, Question};
+use ringdove_protocol::wire::{Answer, FailureCode, Level, Question};
 
 use super::{Cluster, eventually, get, put, values};
 use crate::start_node;

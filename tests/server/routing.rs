@@ -2,7 +2,7 @@
 
 use ringdove::client::{Client, Level, Message};
 use ringdove::rt::block_on;
-use ringdove::wire::{ProposedChange, Question};
+use ringdove_protocol::wire::{ProposedChange, Question};
 
 use super::{Cluster, eventually, get, key, values};
 

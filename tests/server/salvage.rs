@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use ringdove::rt;
 use ringdove::server::{Node, NodeConfig, StartError, back_up, verify};
-use ringdove::storage::StoreError;
-use ringdove::wire::{Answer, Level, Question};
+use ringdove_core::storage::StoreError;
+use ringdove_protocol::wire::{Answer, Level, Question};
 
 use super::{Cluster, eventually, free_addr, get, put, values};
 use crate::start_node;

@@ -19,7 +19,7 @@ use ringdove::security::{
     ClusterSecret, Credentials, Grant, Role, Secrets, Token, authority_pem, number_text,
 };
 use ringdove::server::{Links, Node, NodeConfig};
-use ringdove::wire::{
+use ringdove_protocol::wire::{
     Answer, FailureCode, Greeting, Hello, Level, Message, ProposedChange, Purpose, Question,
 };
 use rustls::pki_types::pem::PemObject;
@@ -169,8 +169,8 @@ fn a_token_makes_no_member_and_a_foreign_one_is_refused() {
     };
     assert!(tried[0].why.contains("another secret"), "{tried:?}");
     // Whatever the hello says, a caller without a member's certificate opens no lane.
-    let from = ringdove::wire::Caller {
-        node: ringdove::ring::NodeId(7),
+    let from = ringdove_protocol::wire::Caller {
+        node: ringdove_protocol::ring::NodeId(7),
         cluster: None,
         member: None,
         to: None,

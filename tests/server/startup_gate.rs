@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use ringdove::client::{Client, ClientError, ClientOptions};
 use ringdove::rt;
 use ringdove::server::NodeConfig;
-use ringdove::wire::{Answer, FailureCode, Level, PartitionInfo, Question};
+use ringdove_protocol::wire::{Answer, FailureCode, Level, PartitionInfo, Question};
 
 use super::redis::{Redis, Reply};
 use super::{Cluster, TIMEOUT, eventually, free_addr, get, key, put, values};

@@ -46,19 +46,8 @@ const LAYERS: [(&str, &str); 28] = [
 
 /// What else the folders of the crates contain: their roots, the manual, the entrances for
 /// earlier releases and for the fuzzer, and the helpers that the tests of any part may use.
-const NO_PARTS: [&str; 11] = [
-    "core",
-    "io",
-    "protocol",
-    "build",
-    "lib",
-    "main",
-    "docs",
-    "aliases",
-    "fuzzing",
-    "histories",
-    "rings",
-];
+const NO_PARTS: [&str; 10] =
+    ["core", "io", "protocol", "build", "lib", "main", "docs", "aliases", "fuzzing", "testing"];
 
 pub(super) fn source() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
@@ -117,11 +106,11 @@ fn each_part_uses_only_what_stands_to_its_left() {
         let own_root = if part == "client" { "crate::" } else { "self::" };
         for file in files(&place(part)) {
             // A part of another crate can also be named by that crate's name.
+            let code = code(&file).replace(own_root, "");
+            let code = code.replace("ringdove_client::", "crate::client::");
             let code = ["ringdove_core::", "ringdove_io::", "ringdove_protocol::"]
                 .iter()
-                .fold(code(&file).replace(own_root, ""), |code, name| {
-                    code.replace(name, "crate::")
-                });
+                .fold(code, |code, name| code.replace(name, "crate::"));
             for used in code.split("crate::").skip(1).map(word) {
                 assert!(!used.is_empty(), "{}: name parts one by one", file.display());
                 let known = LAYERS.iter().any(|(part, _)| *part == used);
@@ -131,6 +120,25 @@ fn each_part_uses_only_what_stands_to_its_left() {
                     || may_use.split(' ').any(|other| other == used);
                 assert!(allowed || !known, "{} uses {used}", file.display());
             }
+        }
+    }
+}
+
+/// The folder of the crate that a file or a part belongs to.
+fn crate_of(path: &Path) -> &Path {
+    let mut folders = path.ancestors().take_while(|folder| folder.starts_with(source()));
+    folders.find(|folder| folder.join("lib.rs").exists()).expect("a path below src")
+}
+
+/// The re-exports that keep released paths alive would let `crate::wire` compile in any crate.
+#[test]
+fn an_import_names_the_crate_that_it_comes_from() {
+    for file in files(&source()) {
+        for used in code(&file).split("crate::").skip(1).map(word) {
+            let is_part = LAYERS.iter().any(|(part, _)| *part == used);
+            let is_own = crate_of(&file).join(format!("{used}.rs")).exists()
+                || is_part && crate_of(&place(used)) == crate_of(&file);
+            assert!(is_own || !is_part, "{} says crate::{used}", file.display());
         }
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use ringdove::client::ClientOptions;
 use ringdove::server::NodeOptions;
-use ringdove::timeouts::TimeoutFactor;
+use ringdove_protocol::timeouts::TimeoutFactor;
 
 /// Multiplies the product's deadlines, so that a busy machine causes no error. No test retries a request
 /// because of one.

@@ -60,7 +60,7 @@ pub(crate) struct BenchArgs {
         env = "RINGDOVE_BENCH_VALUE_BYTES",
         hide_env = true,
         default_value_t = 100,
-        value_parser = clap::value_parser!(u32).range(0..=crate::key::VALUE_BYTES_MAX as i64)
+        value_parser = clap::value_parser!(u32).range(0..=ringdove_protocol::key::VALUE_BYTES_MAX as i64)
     )]
     pub value_bytes: u32,
     /// Number of different keys, chosen evenly unless --zipf is given

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand, value_parser};
+use ringdove_protocol::ring::{BucketPattern, CoordinatorChoice, DATABASES, EventClasses, Level};
 
 use crate::render::words::{parse_period, parse_ttl};
-use crate::ring::{BucketPattern, CoordinatorChoice, DATABASES, EventClasses, Level};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use ringdove_protocol::key::DEFAULT_BUCKET;
+use ringdove_protocol::wire::{Condition, Consistency, Level};
 
 use super::moment;
 use super::serial::{self, ConditionArgs, GetLevel};
 use super::{positive_duration, switch};
-use crate::key::DEFAULT_BUCKET;
 use crate::render::words::parse_ttl;
-use crate::wire::{Condition, Consistency, Level};
 
 /// Names one key.
 #[derive(Debug, Clone, Args)]

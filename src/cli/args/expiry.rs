@@ -7,7 +7,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use crate::wire::{Ttl, Write};
+use ringdove_protocol::wire::{Ttl, Write};
 
 /// Deadlines that differ by less than this count as the same. Earlier releases shift the deadline of a
 /// copy by the duration of the write, and by the skew between two clocks.

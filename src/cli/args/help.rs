@@ -9,10 +9,10 @@ use std::sync::LazyLock;
 
 use clap::builder::Styles;
 use clap::{Arg, Command};
+use ringdove_protocol::wire::{PROTOCOL_MAX, PROTOCOL_MIN};
 
 use crate::cli::words::{fitted, wrapped};
 use crate::server::NEWEST_FORMAT;
-use crate::wire::{PROTOCOL_MAX, PROTOCOL_MIN};
 
 /// What `--version` prints after the program's name.
 pub(super) static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {

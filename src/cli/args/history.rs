@@ -3,12 +3,12 @@
 use std::ffi::OsString;
 
 use clap::Args;
+use ringdove_protocol::wire::VersionPlace;
 
 use super::data::{BucketArgs, KeyArgs, KeyEncoding, ReadArgs};
 use super::keys::PaceArgs;
 use super::moment;
 use crate::render::parse_versions_cursor;
-use crate::wire::VersionPlace;
 
 const HISTORY_EXAMPLES: &str = "\
 Examples:

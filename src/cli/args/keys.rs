@@ -4,10 +4,10 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use ringdove_protocol::wire::KeyBounds;
 
 use super::data::{BucketArgs, KeyEncoding, OptionArgs, ReadArgs, WriteArgs};
 use super::moment;
-use crate::wire::KeyBounds;
 
 const KEYS_EXAMPLES: &str = "\
 Examples:

@@ -4,10 +4,10 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use ringdove_protocol::wire::NAME_BYTES_MAX;
 
 use super::{BucketArgs, KeyEncoding, positive_duration};
 use crate::render::words::{parse_duration, parse_time_span};
-use crate::wire::NAME_BYTES_MAX;
 
 const EXAMPLES: &str = "\
 Examples:

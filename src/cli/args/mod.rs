@@ -34,8 +34,7 @@ use std::time::Duration;
 use clap::builder::styling::{AnsiColor, Style};
 use clap::builder::{FalseyValueParser, Styles};
 use clap::{Args, Parser, Subcommand, ValueEnum};
-
-use crate::timeouts::TimeoutFactor;
+use ringdove_protocol::timeouts::TimeoutFactor;
 
 pub(crate) use backup::{BackupArgs, DataArgs, RestoreArgs, VerifyArgs};
 pub(crate) use bench::BenchArgs;

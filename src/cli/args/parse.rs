@@ -13,12 +13,12 @@ use std::str::FromStr;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory, Error, FromArgMatches, ValueEnum};
+use ringdove_protocol::wire::Level;
 
 use super::serial::ignored_by_serial;
 use super::watch::ignored_by_feed;
 use super::{Cli, Format, guesses, help};
 use crate::cli::process::terminal;
-use crate::wire::Level;
 
 /// Flags that have no effect without one of the listed others. A rule applies to commands that have
 /// the first of those others. Clap's own `requires` works neither for flags with an environment

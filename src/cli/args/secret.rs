@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
-
-use crate::security::{Buckets, Role, typed_number};
+use ringdove_io::security::{Buckets, Role, typed_number};
 
 const SECRET_EXAMPLES: &str = "\
 Examples:

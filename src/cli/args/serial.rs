@@ -5,8 +5,7 @@ use std::str::FromStr;
 
 use clap::parser::ValueSource;
 use clap::{ArgGroup, ArgMatches, Args};
-
-use crate::wire::{Condition, Level, Version};
+use ringdove_protocol::wire::{Condition, Level, Version};
 
 /// The name of the group of all conditions, of which a command takes at most one.
 pub(super) const CONDITION: &str = "condition";

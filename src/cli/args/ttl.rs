@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
+use ringdove_protocol::wire::Conditions;
 
 use super::{KeyArgs, OptionArgs, ReadArgs, WriteArgs};
 use crate::render::parse_conditions;
 use crate::render::words::{parse_time, parse_ttl};
-use crate::wire::Conditions;
 
 /// The arguments that `expire` and `persist` share.
 #[derive(Debug, Clone, Args)]

@@ -3,9 +3,9 @@
 use std::ffi::OsString;
 
 use clap::{Args, Subcommand};
+use ringdove_protocol::types::Score;
 
 use super::{KeyArgs, OptionArgs, ReadArgs, WriteArgs};
-use crate::types::Score;
 
 /// The arguments that the reads share.
 #[derive(Debug, Clone, Args)]

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
+use ringdove_protocol::wire::{FeedCursor, Version};
 
 use super::{BucketArgs, KeyEncoding, OptionArgs, ReadArgs, positive_duration};
-use crate::wire::{FeedCursor, Version};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::key::Key;
-use crate::types::DataType;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
 
 /// The keys of several lines that an import has begun.
 #[derive(Debug, Default)]

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_channel::{Receiver, Sender};
 use indicatif::{ProgressBar, ProgressStyle};
+use ringdove_io::rt;
 
 use super::remainder::Remainder;
 use super::report::Summary;
@@ -15,7 +16,6 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::process::termination;
-use crate::rt;
 
 /// Handles Ctrl-C: after the first, the lines in flight may finish; the second ends the process.
 pub(super) async fn watch_interrupts(

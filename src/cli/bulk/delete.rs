@@ -5,10 +5,10 @@
 
 use async_channel::Sender;
 use bytes::Bytes;
+use ringdove_protocol::key::DEFAULT_BUCKET;
+use ringdove_protocol::wire::{ClusterAnswer, ClusterRequest, DeleteKeys, Request, Response};
 
 use super::request::{Line, LineOutcome, LineResult, Worker, WorkerEvent};
-use crate::key::DEFAULT_BUCKET;
-use crate::wire::{ClusterAnswer, ClusterRequest, DeleteKeys, Request, Response};
 
 /// A request takes no further key once it has this many bytes.
 const REQUEST_BYTES: usize = 256 << 10;

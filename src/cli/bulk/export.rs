@@ -7,6 +7,11 @@
 //! are also asked for their collections.
 
 use async_channel::Sender;
+use ringdove_client::{GetResponse, Snapshot};
+use ringdove_core::storage::TypedValue;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{Content, DataType};
+use ringdove_protocol::wire::{Consistency, HistoryError, Level, Source};
 
 use super::exported::Exported;
 use super::report::{Summary, add_one};
@@ -20,11 +25,6 @@ use crate::cli::requests::reads::is_counter;
 use crate::cli::typed::lines::key_lines;
 use crate::cli::typed::{Collections, read_collections, reading};
 use crate::cli::words::count;
-use crate::client::{GetResponse, Snapshot};
-use crate::key::Key;
-use crate::storage::TypedValue;
-use crate::types::{Content, DataType};
-use crate::wire::{Consistency, HistoryError, Level, Source};
 
 /// How often a key is read that keeps changing its type.
 const ATTEMPTS_MAX: u32 = 20;

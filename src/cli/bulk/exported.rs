@@ -1,8 +1,8 @@
 //! A key on its way from the worker that has read it to the output of an export.
 
-use crate::client::GetResponse;
-use crate::key::Key;
-use crate::storage::TypedValue;
+use ringdove_client::GetResponse;
+use ringdove_core::storage::TypedValue;
+use ringdove_protocol::key::Key;
 
 /// Everything that a key holds.
 pub(super) struct Exported {

@@ -8,17 +8,17 @@
 //! stay deleted, because a node that remembers the ID takes the write for a retry.
 
 use async_channel::Sender;
+use ringdove_protocol::causality::Value;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{Consistency, Request};
 
 use super::request::{ImportTerms, LineOutcome, Worker, WorkerEvent};
 use super::typed::CONTRADICTED;
-use crate::causality::Value;
 use crate::cli::args::expiry::{Expiry, is_same_deadline};
 use crate::cli::error::type_names::noun;
 use crate::cli::input::Entry;
 use crate::cli::requests::reads::is_counter;
-use crate::key::Key;
-use crate::types::DataType;
-use crate::wire::{Consistency, Request};
 
 impl Worker {
     /// Writes those values of a line that the key does not have.

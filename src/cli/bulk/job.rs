@@ -11,6 +11,10 @@ use std::time::Instant;
 
 use async_channel::Sender;
 use futures_lite::FutureExt;
+use ringdove_io::rt;
+use ringdove_io::text::NotText;
+use ringdove_protocol::key::{DEFAULT_BUCKET, Key};
+use ringdove_protocol::wire::{Consistency, DeleteKeys};
 
 use super::backpressure::InFlightBudget;
 use super::collect::{collect, progress, watch_interrupts};
@@ -31,10 +35,6 @@ use crate::cli::input::{self, Entry, Objection, Omissions, Preflight, Record, Re
 use crate::cli::output::Output;
 use crate::cli::requests::leases;
 use crate::cli::words::count;
-use crate::key::{DEFAULT_BUCKET, Key};
-use crate::rt;
-use crate::text::NotText;
-use crate::wire::{Consistency, DeleteKeys};
 
 /// The number of lines read ahead of the workers.
 const READ_AHEAD_LINES: usize = 256;

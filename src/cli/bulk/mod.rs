@@ -41,6 +41,8 @@ use std::io::Read;
 use std::path::Path;
 
 pub(crate) use self::backpressure::{InFlightBudget, Permit};
+use ringdove_protocol::wire::Level;
+
 use self::job::Job;
 use self::report::Summary;
 use self::request::BulkAction;
@@ -54,7 +56,6 @@ use super::exit::Exit;
 use super::output::Output;
 use super::render;
 use super::words::count;
-use crate::wire::Level;
 
 const NOTHING_SENT: &str = "nothing was sent";
 const AS_SAID: &str = "correct the file, or name its form with --format";
@@ -174,7 +175,7 @@ pub(crate) struct ExportSource {
     /// Whether every partition had a quorum when the listing began.
     pub had_quorum: bool,
     /// The bucket of each Redis database.
-    pub redis: crate::ring::RedisSettings,
+    pub redis: ringdove_protocol::ring::RedisSettings,
 }
 
 /// `export`: reads the listed keys, and prints each with all its values. Also returns the number of

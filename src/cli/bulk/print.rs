@@ -1,11 +1,12 @@
 //! Keys with their values, as `get --lines` prints them.
 
+use ringdove_client::GetResponse;
+use ringdove_protocol::key::Key;
+
 use super::report::{Summary, add_one};
 use crate::cli::args::Format;
 use crate::cli::output::Output;
 use crate::cli::render;
-use crate::client::GetResponse;
-use crate::key::Key;
 
 impl Summary {
     /// Prints a key and its value as a line that `put --lines` accepts. If that is impossible,

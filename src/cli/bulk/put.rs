@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use async_channel::Sender;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{self, Consistency};
 
 use super::request::{LineOutcome, Worker, WorkerEvent};
 use crate::cli::args::expiry::Expiry;
 use crate::cli::input::Entry;
-use crate::key::Key;
-use crate::wire::{self, Consistency};
 
 impl Worker {
     /// Writes the values of a line that have not expired. A `ttl` from the command line replaces

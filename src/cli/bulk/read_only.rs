@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::client::RequestError;
-use crate::wire::{FailureCode, FailureReason};
+use ringdove_client::RequestError;
+use ringdove_protocol::wire::{FailureCode, FailureReason};
 
 /// Why a node is read-only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

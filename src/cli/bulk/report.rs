@@ -387,10 +387,11 @@ pub(super) fn add_one(counter: &mut Option<u64>) {
 mod tests {
     use std::io::Read;
 
+    use ringdove_client::GetResponse;
+    use ringdove_protocol::key::Key;
+
     use super::*;
     use crate::cli::paint::Paint;
-    use crate::client::GetResponse;
-    use crate::key::Key;
 
     #[test]
     fn no_read_is_printed_after_a_line_that_was_not_sent() {
@@ -405,7 +406,7 @@ mod tests {
                 context: Default::default(),
                 answered: 1,
                 needed: 1,
-                source: crate::wire::Source::Owners,
+                source: ringdove_protocol::wire::Source::Owners,
             };
             LineOutcome::Read(Box::new((key, got)))
         };

@@ -6,6 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use async_channel::{Receiver, Sender};
+use ringdove_client::{GetResponse, RequestError};
+use ringdove_io::rt;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{Consistency, FailureReason, HistoryError, Level, Request, Response};
 
 use super::backpressure::Permit;
 use super::begun::Begun;
@@ -19,11 +24,6 @@ use crate::cli::connection::Client;
 use crate::cli::error::CliError;
 use crate::cli::input::{Entry, RecordError};
 use crate::cli::requests::past::{history_error, past_error};
-use crate::client::{GetResponse, RequestError};
-use crate::key::Key;
-use crate::rt;
-use crate::types::DataType;
-use crate::wire::{Consistency, FailureReason, HistoryError, Level, Request, Response};
 
 /// The number of attempts at a request that may succeed later, and the first pause between them.
 const ATTEMPTS_MAX: u32 = 6;
@@ -202,10 +202,11 @@ impl Worker {
 
     async fn line(&self, mut entry: Entry, done: &Sender<WorkerEvent>) -> LineOutcome {
         let bucket = self.bucket_of(&entry);
-        let key = match Key::new(bucket.unwrap_or(crate::key::DEFAULT_BUCKET), &entry.key) {
-            Ok(key) => key,
-            Err(why) => return LineOutcome::Failed(why.to_string()),
-        };
+        let key =
+            match Key::new(bucket.unwrap_or(ringdove_protocol::key::DEFAULT_BUCKET), &entry.key) {
+                Ok(key) => key,
+                Err(why) => return LineOutcome::Failed(why.to_string()),
+            };
         if matches!(self.request, BulkAction::Import { .. } | BulkAction::Put { .. }) {
             let leases = entry.remove_leases();
             self.values.leases.add(leases);

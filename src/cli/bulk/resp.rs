@@ -6,16 +6,16 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use ringdove_core::resp::write_command;
+use ringdove_core::storage::TypedValue;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::RedisSettings;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::StoredLease;
 
 use super::exported::Exported;
 use crate::cli::output::Output;
 use crate::cli::typed::lines::parts;
-use crate::key::Key;
-use crate::resp::write_command;
-use crate::ring::RedisSettings;
-use crate::storage::TypedValue;
-use crate::types::DataType;
-use crate::wire::StoredLease;
 
 /// Redis has this many databases by default. After a `SELECT` that fails, `redis-cli --pipe` would go
 /// on in the database before.

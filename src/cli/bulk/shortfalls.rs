@@ -2,11 +2,12 @@
 
 use std::sync::OnceLock;
 
+use ringdove_client::RequestError;
+use ringdove_protocol::key::Key;
+
 use super::ttls::Counter;
 use crate::cli::connection::availability_advice;
 use crate::cli::words::count;
-use crate::client::RequestError;
-use crate::key::Key;
 
 /// What all workers of a load have seen of unreachable replicas.
 #[derive(Debug, Default)]

@@ -7,13 +7,13 @@ use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
 use indicatif::ProgressBar;
+use ringdove_io::text::Reader;
 
 use super::{AS_SAID, LineSource, NOTHING_SENT};
 use crate::cli::args::{LinesArgs, LinesFormat};
 use crate::cli::error::CliError;
 use crate::cli::input::{self, Objection, Preflight, RecordError, Records, Wanted};
 use crate::cli::output::Output;
-use crate::text::Reader;
 
 /// The format of the lines, and the parts that are needed of them.
 #[derive(Clone, Copy)]

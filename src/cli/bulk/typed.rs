@@ -1,11 +1,11 @@
 //! The lines of an import that hold a counter or members of a collection.
 
 use async_channel::Sender;
+use ringdove_protocol::key::Key;
 
 use super::request::{ImportTerms, LineOutcome, Worker, WorkerEvent};
 use crate::cli::input::TypedLine;
 use crate::cli::typed::import::{Import, Outcome};
-use crate::key::Key;
 
 /// How an import goes on when a key has contents that it would have to replace.
 pub(super) const CONTRADICTED: &str = "delete the key first, or leave it with --skip-existing";

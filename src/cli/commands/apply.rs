@@ -1,5 +1,7 @@
 //! `apply`, `pause`, `resume`, `abort` and `force-epoch`: the commands that change the ring.
 
+use ringdove_protocol::wire::{ChangeSet, ProposedChange, Question};
+
 use crate::cli::args::{ApplyArgs, ApplyChange, Common, ForceArgs, Joins, ResumeArgs};
 use crate::cli::connection::connect;
 use crate::cli::error::CliError;
@@ -8,7 +10,6 @@ use crate::cli::output::Output;
 use crate::cli::ring_change::parse::{basis_of, copies, leaves, weights, zones};
 use crate::cli::ring_change::send::{ask, change, print};
 use crate::cli::ring_change::warnings::Warnings;
-use crate::wire::{ChangeSet, ProposedChange, Question};
 
 /// Changes the ring.
 pub(crate) async fn apply(

@@ -5,6 +5,9 @@
 
 use std::path::Path;
 
+use ringdove_io::security::number_text;
+use ringdove_protocol::shell;
+
 use crate::cli::args::{BackupArgs, Format, RestoreArgs, VerifyArgs};
 use crate::cli::commands::backup_errors::{
     BackupOperation, damaged, failed, print_check, unusable,
@@ -15,9 +18,7 @@ use crate::cli::input::expand_tilde;
 use crate::cli::output::Output;
 use crate::cli::render::{Detached, backed_up_json, backed_up_text, restored_json, restored_text};
 use crate::cli::settings::data_of;
-use crate::security::number_text;
 use crate::server::{self, Coverage};
-use crate::shell;
 
 /// Copies the data directory of a node.
 pub(crate) fn back_up(args: &BackupArgs, output: &mut Output) -> Result<Exit, CliError> {

@@ -2,6 +2,11 @@
 
 use std::path::Path;
 
+use ringdove_core::storage::{
+    BackupError, CheckReport, DirectoryError, MANIFEST, StoreError, lacks_room,
+};
+use ringdove_protocol::shell;
+
 use crate::cli::args::Format;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -9,8 +14,6 @@ use crate::cli::output::Output;
 use crate::cli::render::{checked_json, checked_text};
 use crate::cli::words::count;
 use crate::server;
-use crate::shell;
-use crate::storage::{BackupError, CheckReport, DirectoryError, MANIFEST, StoreError, lacks_room};
 
 /// The advice for a backup without its manifest.
 const COPY_AGAIN: &str = "copy the backup again from its source, or use another backup";

@@ -1,5 +1,7 @@
 //! `bucket`: sets, lists and removes bucket policies. Not here: mapping Redis databases (`databases`).
 
+use ringdove_protocol::ring::{BucketPattern, BucketPolicy, EventClasses, Policies};
+
 use super::{databases, keys};
 use crate::cli::args::{BucketCommand, Common, Format, PolicyArgs, SetPolicyArgs};
 use crate::cli::connection::connect;
@@ -8,7 +10,6 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::output::confirm::confirm;
 use crate::cli::render;
-use crate::ring::{BucketPattern, BucketPolicy, EventClasses, Policies};
 
 /// Runs a subcommand of `bucket`.
 pub(crate) async fn bucket(

@@ -1,5 +1,6 @@
 //! `copy-rate`: shows or sets the cluster's limit on the bytes that each member copies in a second.
 
+use ringdove_protocol::ring::steps::SettingChange;
 use serde::Serialize;
 
 use super::databases::change_setting;
@@ -9,7 +10,6 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
-use crate::ring::steps::SettingChange;
 
 /// The bytes of each unit. `Mb` is left out, because people mean either by it.
 const UNITS: [(&str, f64); 12] = [

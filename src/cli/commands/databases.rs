@@ -1,5 +1,14 @@
 //! `bucket map` and `bucket unmap`: choose the bucket that a Redis database stands for.
 
+use ringdove_client::{InvalidRequest, RequestError};
+use ringdove_protocol::key::{Key, is_serial_bucket};
+use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::ring::{RedisSettings, database_of};
+use ringdove_protocol::wire::{
+    ActivityQuery, Answer, ChangeOutcome, ClusterAnswer, ClusterRequest, KeyBounds, Request,
+    Response,
+};
+
 use crate::cli::args::{Common, Format};
 use crate::cli::connection::{Client, connect, wrong_answer};
 use crate::cli::error::CliError;
@@ -7,14 +16,6 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::requests::key_pages::{KeyPages, KeyRange};
-use crate::client::{InvalidRequest, RequestError};
-use crate::key::{Key, is_serial_bucket};
-use crate::ring::steps::SettingChange;
-use crate::ring::{RedisSettings, database_of};
-use crate::wire::{
-    ActivityQuery, Answer, ChangeOutcome, ClusterAnswer, ClusterRequest, KeyBounds, Request,
-    Response,
-};
 
 /// The cluster's settings for Redis clients. A node of an earlier release has the default ones.
 pub(super) async fn redis_settings(client: &Client) -> Result<RedisSettings, CliError> {

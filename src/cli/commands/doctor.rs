@@ -1,12 +1,13 @@
 //! `doctor`: lists every problem of the cluster with its remedy.
 
+use ringdove_protocol::wire::{Answer, Question};
+
 use crate::cli::args::{Common, DoctorArgs, Format};
 use crate::cli::connection::{connect, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
-use crate::wire::{Answer, Question};
 
 /// Shows every problem.
 pub(crate) async fn doctor(

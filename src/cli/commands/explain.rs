@@ -2,6 +2,8 @@
 //! collection, it shows the writes that the sum or the members come from.
 
 use bytes::Bytes;
+use ringdove_client::RequestError;
+use ringdove_protocol::wire::{Answer, CommandError, Question};
 
 use crate::cli::args::{Common, ExplainArgs, Format};
 use crate::cli::connection::{connect, key_error, key_of, member_names, wrong_answer};
@@ -12,8 +14,6 @@ use crate::cli::render::{self, Remarks};
 use crate::cli::requests::past::shown_ancestry;
 use crate::cli::requests::writes::note_lookalike;
 use crate::cli::typed::{is_unsupported, note_short, origins};
-use crate::client::RequestError;
-use crate::wire::{Answer, CommandError, Question};
 
 /// Shows the history of a key.
 pub(crate) async fn explain(

@@ -1,5 +1,10 @@
 //! `get`: reads one key, or each key of a file.
 
+use ringdove_client::{GetResponse, RequestError};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{CommandError, FailureReason, Version};
+
 use crate::cli::args::{Common, Format, GetArgs};
 use crate::cli::bulk;
 use crate::cli::connection::{
@@ -17,10 +22,6 @@ use crate::cli::requests::serial::serial_error;
 use crate::cli::typed::lines::key_lines;
 use crate::cli::typed::print_members;
 use crate::cli::words;
-use crate::client::{GetResponse, RequestError};
-use crate::key::Key;
-use crate::types::DataType;
-use crate::wire::{CommandError, FailureReason, Version};
 
 /// Reads one key, or many with `--lines`.
 pub(crate) async fn get(

@@ -1,5 +1,7 @@
 //! `history`: lists the versions of a key, or purges them.
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::VersionPage;
 use serde_json::json;
 
 use crate::cli::args::{Common, Format, HistoryArgs};
@@ -11,8 +13,6 @@ use crate::cli::output::confirm::confirm;
 use crate::cli::render::{self, json_line};
 use crate::cli::requests::past::past_error;
 use crate::cli::words::{count, time};
-use crate::key::Key;
-use crate::wire::VersionPage;
 
 /// How much of each value the table needs.
 const PREVIEW_BYTES: u32 = 512;

@@ -2,13 +2,14 @@
 
 use std::io::Read;
 
+use ringdove_core::storage::{Options, dump, is_foreign};
+
 use crate::cli::args::{Format, InspectArgs};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::json_line;
 use crate::server::describe_note;
-use crate::storage::{Options, dump, is_foreign};
 
 /// The most bytes that are read. This is more than any segment that a node writes.
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;

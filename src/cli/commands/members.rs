@@ -1,12 +1,13 @@
 //! `members`: lists the members of the cluster with their states.
 
+use ringdove_protocol::wire::{Answer, Question};
+
 use crate::cli::args::{Common, Format};
 use crate::cli::connection::{connect, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
-use crate::wire::{Answer, Question};
 
 /// Shows the members of the cluster.
 pub(crate) async fn members(common: &Common, output: &mut Output) -> Result<Exit, CliError> {

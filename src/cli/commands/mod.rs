@@ -41,11 +41,12 @@ mod ttl;
 mod typed;
 mod watch;
 
+use ringdove_io::rt;
+
 use super::args::{Command, Common, LeaseArgs, LeaseCommand};
 use super::error::CliError;
 use super::exit::Exit;
 use super::output::Output;
-use crate::rt;
 
 /// Runs a command.
 pub(super) fn run(

@@ -1,5 +1,8 @@
 //! `plan`: previews a ring change without making it.
 
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::{ChangeSet, PlanInfo, ProposedChange};
+
 use crate::cli::args::{Common, Format, PlanArgs, PlanChange};
 use crate::cli::connection::Client;
 use crate::cli::connection::connect;
@@ -8,8 +11,6 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::ring_change::parse::{copies, leaves, weights, zones};
-use crate::shell;
-use crate::wire::{ChangeSet, PlanInfo, ProposedChange};
 
 /// Asks for the plan of a change, and shows it.
 pub(crate) async fn plan(

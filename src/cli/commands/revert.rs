@@ -6,6 +6,10 @@
 //! Invariant: all requests have the same two times, which a repetition must have too. Not here: what
 //! is written (`shard`).
 
+use ringdove_client::RequestError;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::{HistoryCommand, KeyBounds, RevertOutcome, Reverted};
 use serde::Serialize;
 
 use crate::cli::args::expiry::now_ms;
@@ -22,10 +26,6 @@ use crate::cli::requests::each_key::{
 use crate::cli::requests::key_pages::{KeyPages, KeyRange};
 use crate::cli::requests::past::{check_readable, past_error};
 use crate::cli::words::{count, grouped, time};
-use crate::client::RequestError;
-use crate::key::Key;
-use crate::shell;
-use crate::wire::{HistoryCommand, KeyBounds, RevertOutcome, Reverted};
 
 /// How many of the changes are shown before the question.
 const PREVIEWED_MAX: u64 = 20;

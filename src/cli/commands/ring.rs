@@ -1,12 +1,13 @@
 //! `ring`: shows how the partitions are spread over the members.
 
+use ringdove_protocol::wire::{Answer, Question};
+
 use crate::cli::args::{Common, Format, RingArgs};
 use crate::cli::connection::{connect, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
-use crate::wire::{Answer, Question};
 
 /// Shows the partitions of the cluster.
 pub(crate) async fn ring(

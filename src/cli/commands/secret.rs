@@ -6,6 +6,10 @@ use std::fs::{File, Permissions};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use ringdove_io::security::{
+    ClusterSecret, Grant, SecretId, Token, authority_pem, is_exposed, number_text,
+};
+use ringdove_protocol::wire::ProposedChange;
 use serde::Serialize;
 
 use crate::cli::args::{
@@ -18,10 +22,6 @@ use crate::cli::output::Output;
 use crate::cli::render::json_line;
 use crate::cli::ring_change::send::change;
 use crate::cli::words::time;
-use crate::security::{
-    ClusterSecret, Grant, SecretId, Token, authority_pem, is_exposed, number_text,
-};
-use crate::wire::ProposedChange;
 
 /// Runs `secret new` or `secret certificate`.
 pub(crate) fn secret(

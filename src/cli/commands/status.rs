@@ -2,6 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use ringdove_io::rt;
+use ringdove_protocol::wire::{Answer, KeyCacheInfo, PlacementInfo, Question, Status};
+
 use crate::cli::args::{Common, Format, StatusArgs};
 use crate::cli::connection::connect;
 use crate::cli::error::CliError;
@@ -9,8 +12,6 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::ring_change::progress_lines::ProgressLines;
-use crate::rt;
-use crate::wire::{Answer, KeyCacheInfo, PlacementInfo, Question, Status};
 
 /// The interval at which endpoints are asked while `status` waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

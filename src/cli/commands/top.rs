@@ -1,13 +1,14 @@
 //! `top`: shows the hottest keys of the cluster, and its slowest recent requests.
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{ActivityQuery, ClusterAnswer, ClusterRequest, Request, Response};
+
 use crate::cli::args::{Common, Format, TopArgs};
 use crate::cli::connection::{connect, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
-use crate::key::Key;
-use crate::wire::{ActivityQuery, ClusterAnswer, ClusterRequest, Request, Response};
 
 /// Asks all nodes what their clients do.
 pub(crate) async fn top(

@@ -3,6 +3,9 @@
 use std::ffi::OsString;
 
 use bytes::Bytes;
+use ringdove_client::{RequestError, TransactionResponse};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{BadVersion, Condition};
 use serde_json::json;
 
 use crate::cli::args::{Common, Format, TransactArgs};
@@ -11,9 +14,6 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::{StepResult, committed_json, json_line, key_command, key_text};
-use crate::client::{RequestError, TransactionResponse};
-use crate::key::Key;
-use crate::wire::{BadVersion, Condition};
 
 fn bytes_of(argument: &OsString) -> Bytes {
     Bytes::copy_from_slice(argument.as_encoded_bytes())

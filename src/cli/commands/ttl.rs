@@ -4,6 +4,9 @@
 
 use std::time::{Duration, SystemTime};
 
+use ringdove_client::{RenewResponse, RequestError};
+use ringdove_protocol::key::Key;
+
 use crate::cli::args::expiry::Expiry;
 use crate::cli::args::{
     BucketCommand, Command, Common, ExpireArgs, Format, LeaseArgs, LeaseCommand, PersistArgs,
@@ -16,8 +19,6 @@ use crate::cli::output::Output;
 use crate::cli::render::{self, key_command};
 use crate::cli::requests::writes::{describe_acks, note_short};
 use crate::cli::{typed, words};
-use crate::client::{RenewResponse, RequestError};
-use crate::key::Key;
 
 /// Gives a key a new TTL or deadline.
 pub(crate) async fn expire(

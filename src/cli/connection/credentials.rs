@@ -3,10 +3,13 @@
 //!
 //! Invariant: no error message contains a token or a secret.
 
+use ringdove_io::security::{
+    Credentials, PrivateFileError, Secrets, Token, read_private, token_in,
+};
+
 use crate::cli::args::Common;
 use crate::cli::error::CliError;
 use crate::cli::input::expand_tilde;
-use crate::security::{Credentials, PrivateFileError, Secrets, Token, read_private, token_in};
 
 /// The environment variable that holds a token. There is no such flag, because other users can see
 /// command lines.

@@ -7,25 +7,28 @@ use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
 use std::time::{Duration, Instant};
 
+use ringdove_client::{ClientError, ClientOptions, RequestError};
+use ringdove_io::rt;
+use ringdove_io::security::Credentials;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Policies;
+use ringdove_protocol::timeouts::TimeoutFactor;
+use ringdove_protocol::wire::{
+    Answer, CommandError, Consistency, FailureCode, FailureReason, Question,
+};
+
 use self::credentials::credentials;
 use super::args::{BucketArgs, Common, KeyArgs, KeyEncoding};
 use super::error::CliError;
 use super::error::type_names::{actual_type, name_type};
 use super::exit::Exit;
 use super::output::Output;
-use crate::client::{self, ClientError, ClientOptions, RequestError};
-use crate::key::Key;
-use crate::ring::Policies;
-use crate::rt;
-use crate::security::Credentials;
 use crate::server::DEFAULT_PORT;
 #[cfg(feature = "http")]
 use crate::server::ProxyTimeouts;
-use crate::timeouts::TimeoutFactor;
-use crate::wire::{Answer, CommandError, Consistency, FailureCode, FailureReason, Question};
 
 /// The client that commands use. Its errors have typed reasons.
-pub(crate) type Client = client::Client<RequestError>;
+pub(crate) type Client = ringdove_client::Client<RequestError>;
 
 /// The pause between two attempts to reach a cluster that does not run yet.
 const CONNECT_PAUSE: Duration = Duration::from_millis(250);

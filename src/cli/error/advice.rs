@@ -9,9 +9,10 @@
 
 use std::path::PathBuf;
 
+use ringdove_protocol::key::DEFAULT_BUCKET;
+use ringdove_protocol::shell;
+
 use crate::cli::args::{Common, DEFAULT_ENDPOINT};
-use crate::key::DEFAULT_BUCKET;
-use crate::shell;
 
 const PROGRAM: &str = "ringdove ";
 /// Commands that take a key. Advice leaves out the bucket when the key is in the default one.

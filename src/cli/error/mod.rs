@@ -11,13 +11,13 @@ use std::fmt::Write as _;
 use std::io::{self, ErrorKind};
 use std::ops::{Deref, DerefMut};
 
+use ringdove_protocol::key::KeyError;
 use serde::Serialize;
 
 use self::advice::has_bare_command;
 use super::exit::Exit;
 use super::paint::Paint;
 use super::words::wrapped;
-use crate::key::KeyError;
 
 /// The reason why a command failed. Boxed, so that results stay small.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl CliError {
     }
 
     /// Adds which bucket was used, if the name of a key that was not found seems to begin with another.
-    pub(crate) fn naming_bucket_of(mut self, key: &crate::key::Key) -> Self {
+    pub(crate) fn naming_bucket_of(mut self, key: &ringdove_protocol::key::Key) -> Self {
         self.lines.extend(crate::render::bucket_hint(key));
         self
     }

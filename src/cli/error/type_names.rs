@@ -2,12 +2,13 @@
 
 use super::{CliError, explained};
 pub(crate) use crate::cli::render::family;
+use ringdove_client::RequestError;
+use ringdove_core::storage::TypedValue;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{CommandError, FailureReason};
+
 use crate::cli::render::key_command;
-use crate::client::RequestError;
-use crate::key::Key;
-use crate::storage::TypedValue;
-use crate::types::DataType;
-use crate::wire::{CommandError, FailureReason};
 
 /// What messages call a counter or a collection.
 pub(crate) fn noun(data_type: DataType) -> &'static str {

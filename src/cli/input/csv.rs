@@ -7,8 +7,7 @@
 use std::io::{self, BufRead};
 
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
-
-use crate::text::Lines;
+use ringdove_io::text::Lines;
 
 /// The most cells that a row may have.
 const CELLS_MAX: usize = 1024;
@@ -120,7 +119,7 @@ mod tests {
     fn rows(delimiter: u8, mut text: &[u8]) -> Vec<(Result<String, &'static str>, u64)> {
         let mut cells = Cells::new(delimiter, 1 << 14);
         let mut rows = Vec::new();
-        let mut lines = Lines::new(crate::text::LineEnds::Any);
+        let mut lines = Lines::new(ringdove_io::text::LineEnds::Any);
         while let Some(row) = cells.next(&mut text, &mut lines).expect("memory") {
             let over = row.is_err();
             let words = |row: Vec<Vec<u8>>| String::from_utf8(row.join(&b'|')).expect("text");

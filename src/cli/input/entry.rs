@@ -3,11 +3,12 @@
 //! Invariant: records and errors have the same types for every input format. Not here: parsing
 //! (`records`, `json`).
 
+use ringdove_core::storage::TypedValue;
+use ringdove_io::text::NotText;
+use ringdove_protocol::wire::KeyTypes;
+use ringdove_protocol::wire::StoredLease;
+
 use crate::cli::args::expiry::Expiry;
-use crate::storage::TypedValue;
-use crate::text::NotText;
-use crate::wire::KeyTypes;
-use crate::wire::StoredLease;
 
 /// All but one in 18,000 of the random IDs of leases are at least this large.
 const RANDOM_ID_MIN: u64 = 10_u64.pow(15);

@@ -1,6 +1,10 @@
 //! Parses a record from a line of JSON: the output of `get -o json`, or an object with a key and a
 //! single value.
 
+use ringdove_core::storage::TypedValue;
+use ringdove_io::text::NotText;
+use ringdove_protocol::types::{Content, DataType, Decimal, list};
+use ringdove_protocol::wire::KeyTypes;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
@@ -13,10 +17,6 @@ use super::members::{elements, members};
 use super::times::expiry;
 use crate::cli::args::expiry::Expiry;
 use crate::cli::error::type_names::family;
-use crate::storage::TypedValue;
-use crate::text::NotText;
-use crate::types::{Content, DataType, Decimal, list};
-use crate::wire::KeyTypes;
 
 #[derive(Deserialize)]
 struct Line<'a> {

@@ -1,13 +1,13 @@
 //! Parses the members of a collection in a line of JSON, as `typed::lines` prints them.
 
+use ringdove_protocol::types::{Content, DataType, Score};
+use ringdove_protocol::wire::Member;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::entry::RecordError;
 use super::json_bytes::{base64, bytes};
 use super::json_fields;
-use crate::types::{Content, DataType, Score};
-use crate::wire::Member;
 
 #[derive(Deserialize)]
 struct MemberJson<'a> {

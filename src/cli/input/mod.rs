@@ -1,7 +1,7 @@
 //! Text from users: files, pipes and edited drafts, and the records in them.
 //!
 //! An error names the unreadable line and the next step. Not here: encodings and line ends
-//! (`crate::text`), and raw values, which stay byte for byte.
+//! (`ringdove_io::text`), and raw values, which stay byte for byte.
 
 mod csv;
 mod entry;
@@ -24,9 +24,10 @@ pub(crate) use omissions::Omissions;
 pub(crate) use preflight::{Objection, Preflight, preflight};
 pub(crate) use records::{Record, Records, has_bare_cr_line_ends};
 
+use ringdove_io::text::{self, NotText};
+
 use super::error::CliError;
 use super::exit::Exit;
-use crate::text::{self, NotText};
 
 /// Whether `--lines` reads this key back unchanged, wherever it stands in a list of keys. The first
 /// bytes of a list decide on its encoding and format.

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ringdove_protocol::key::{DEFAULT_BUCKET, Key};
+use ringdove_protocol::types::DataType;
 
 use super::entry::{Entry, TypedLine};
 use crate::cli::error::type_names::value_noun;
 use crate::cli::words::count;
-use crate::key::{DEFAULT_BUCKET, Key};
-use crate::types::DataType;
 
 /// The most columns or fields, and the most incomplete keys, that are named.
 const NAMED_MAX: usize = 20;

@@ -4,9 +4,10 @@
 use std::io::{self, BufRead};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ringdove_io::text::NotText;
+
 use super::entry::{Entry, RecordError};
 use super::records::{Record, Records};
-use crate::text::NotText;
 
 /// The result of the check.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -140,10 +141,11 @@ fn is_quoted(entry: &Entry) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_io::text::Reader;
+
     use super::*;
     use crate::cli::args::LinesFormat;
     use crate::cli::input::Wanted;
-    use crate::text::Reader;
     use std::io::BufReader;
 
     fn look(format: Option<LinesFormat>, text: &[u8]) -> Preflight {

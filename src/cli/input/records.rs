@@ -11,13 +11,14 @@
 
 use std::io::{self, BufRead};
 
+use ringdove_io::text::{LineEnds, Lines, NotText};
+use ringdove_protocol::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
+
 use super::csv::{Cells, delimiter};
 use super::entry::{Entry, Parsed, RecordError, Wanted};
 use super::json;
 use super::table::{Columns, of_cells};
 use crate::cli::args::LinesFormat;
-use crate::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
-use crate::text::{LineEnds, Lines, NotText};
 
 /// The longest line: a key, a tab, a value, and the end of a line.
 const LINE_BYTES_MAX: usize = KEY_BYTES_MAX + 1 + VALUE_BYTES_MAX + 1;

@@ -1,9 +1,10 @@
 //! A record as a row of a table: two cells, or the columns that a header names.
 
+use ringdove_io::text::NotText;
+
 use super::entry::{Entry, Parsed, RecordError, Wanted};
 use super::times::expiry;
 use crate::cli::words::count;
-use crate::text::NotText;
 
 /// The positions of the columns that a header names, in any order and among any others.
 #[derive(Debug, Clone)]

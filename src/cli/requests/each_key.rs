@@ -12,6 +12,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
+use ringdove_client::RequestError;
+use ringdove_io::rt;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{CommandError, FailureCode, FailureReason, HistoryError, TypedKey};
 use serde::Serialize;
 
 use super::key_pages::{KeyPages, PAGE_KEYS, progress};
@@ -21,10 +25,6 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::process::termination;
 use crate::cli::render::{JsonBytes, json_line, key_text};
-use crate::client::RequestError;
-use crate::key::Key;
-use crate::rt;
-use crate::wire::{CommandError, FailureCode, FailureReason, HistoryError, TypedKey};
 
 /// The number of attempts at a request that may succeed later, and the first pause between them.
 const ATTEMPTS_MAX: u32 = 6;

@@ -8,6 +8,8 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
+use ringdove_io::rt;
+use ringdove_protocol::wire::{KeyBounds, KeyQuery, PROTOCOL_KEYS, TypedKey, TypedKeyPage};
 
 use crate::cli::args::{BoundArgs, KeyEncoding};
 use crate::cli::connection::{Client, key_bytes};
@@ -16,8 +18,6 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::typed::is_unsupported;
 use crate::cli::words::list;
-use crate::rt;
-use crate::wire::{KeyBounds, KeyQuery, PROTOCOL_KEYS, TypedKey, TypedKeyPage};
 
 /// The most keys in a page.
 pub(in crate::cli) const PAGE_KEYS: u32 = 2_000;

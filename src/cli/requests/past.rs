@@ -1,18 +1,19 @@
 //! What the commands share about history: its errors, snapshots as the results of ordinary reads, and
 //! the ancestors of siblings.
 
+use ringdove_client::{GetResponse, RequestError, Snapshot};
+use ringdove_core::storage::TypedValue;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::shell;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{Ancestry, CommandError, HistoryError, KeyState, Level, PastMember};
+
 use crate::cli::connection::Client;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::history_problem;
 use crate::cli::typed::is_unsupported;
-use crate::client::{GetResponse, RequestError, Snapshot};
-use crate::key::Key;
-use crate::shell;
-use crate::storage::TypedValue;
-use crate::types::DataType;
-use crate::wire::{Ancestry, CommandError, HistoryError, KeyState, Level, PastMember};
 
 /// The reason, if the history of a key could not serve a request.
 pub(in crate::cli) fn history_error(error: &RequestError) -> Option<HistoryError> {

@@ -1,6 +1,9 @@
 //! What the commands which read one key share: the read of all its values, and their errors and notes.
 
 use bytes::Bytes;
+use ringdove_client::{GetResponse, RequestError};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Consistency, Source};
 
 use crate::cli::args::Format;
 use crate::cli::connection::Client;
@@ -9,9 +12,6 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::words::count;
-use crate::client::{GetResponse, RequestError};
-use crate::key::Key;
-use crate::wire::{Consistency, Source};
 
 /// Reads the values that did not fit into the answer `got`, and adds them to it. Returns the contexts
 /// that cover them.

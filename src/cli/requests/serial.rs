@@ -5,15 +5,16 @@
 
 use std::num::NonZeroU128;
 
+use ringdove_client::{ConditionalResponse, PutRequest, RequestError};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{CommandError, Condition, Version};
+
 use crate::cli::args::Format;
 use crate::cli::error::type_names::{actual_type, name_type};
 use crate::cli::error::{CliError, explained};
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::{self, key_command};
-use crate::client::{ConditionalResponse, PutRequest, RequestError};
-use crate::key::Key;
-use crate::wire::{CommandError, Condition, Version};
 
 /// The two kinds of conditional write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,6 +6,10 @@ use std::io::Read;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringdove_client::{NotStable, PutRequest, PutResponse, RequestError};
+use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::{Consistency, Level, Outcome, Source};
 
 use crate::cli::args::{Common, Format};
 use crate::cli::connection::{Client, key_error, request_timeout};
@@ -14,10 +18,6 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::{self, key_command};
 use crate::cli::words::{self, count};
-use crate::client::{NotStable, PutRequest, PutResponse, RequestError};
-use crate::key::{Key, VALUE_BYTES_MAX};
-use crate::shell;
-use crate::wire::{Consistency, Level, Outcome, Source};
 
 /// Sends a write, waits until every replica has it if that was requested, and reports the outcome.
 pub(crate) async fn write(

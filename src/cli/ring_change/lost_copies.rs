@@ -1,9 +1,10 @@
 //! The notes about replicas that a ring change takes away, for users who have not seen its plan.
 
+use ringdove_protocol::ring::Copies;
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::{MemberInfo, PlacementInfo};
+
 use crate::cli::words::{self, count};
-use crate::ring::Copies;
-use crate::shell;
-use crate::wire::{MemberInfo, PlacementInfo};
 
 fn copies(number: usize) -> String {
     count(number as u64, "copy", "copies")

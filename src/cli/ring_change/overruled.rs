@@ -3,8 +3,8 @@
 //! Rebalancing also ends when another operator aborts a change, or replaces it by their own. The
 //! command must not report that as the completion of its change.
 
-use crate::ring::Copies;
-use crate::wire::{ChangeSet, MemberInfo, ProposedChange};
+use ringdove_protocol::ring::Copies;
+use ringdove_protocol::wire::{ChangeSet, MemberInfo, ProposedChange};
 
 /// The cluster once rebalancing is complete.
 pub(super) struct Outcome<'a> {

@@ -3,11 +3,12 @@
 //! Invariant: the same arguments mean the same change in both. Not here: which arguments exist
 //! (`args`).
 
+use ringdove_protocol::ring::Copies;
+use ringdove_protocol::wire::{ChangeSet, ProposedChange};
+
 use crate::cli::args::{CopiesArgs, LeaveArgs, WeightArgs, ZoneArgs};
 use crate::cli::error::CliError;
 use crate::cli::render;
-use crate::ring::Copies;
-use crate::wire::{ChangeSet, ProposedChange};
 
 /// The changes that remove the named members.
 pub(crate) fn leaves(args: &LeaveArgs) -> Vec<ProposedChange> {

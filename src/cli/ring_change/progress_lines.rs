@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use ringdove_protocol::wire::Status;
+
 use crate::cli::output::Output;
-use crate::wire::Status;
 
 /// The time between two lines. A short wait prints none.
 const INTERVAL: Duration = Duration::from_secs(5);

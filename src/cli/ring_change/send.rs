@@ -5,6 +5,12 @@
 
 use std::time::{Duration, Instant};
 
+use ringdove_client::RequestError;
+use ringdove_io::rt;
+use ringdove_protocol::wire::{
+    Answer, ChangeOutcome, ChangeSet, MemberInfo, PlacementInfo, ProposedChange, Question, RingInfo,
+};
+
 use super::lost_copies;
 use super::overruled::{Outcome, overruled};
 use super::progress_lines::ProgressLines;
@@ -16,11 +22,6 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::{self, RemainingWork};
-use crate::client::RequestError;
-use crate::rt;
-use crate::wire::{
-    Answer, ChangeOutcome, ChangeSet, MemberInfo, PlacementInfo, ProposedChange, Question, RingInfo,
-};
 
 /// The interval at which progress is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -2,9 +2,10 @@
 //!
 //! Invariant: a change never fails for want of its plan, but the user hears that there was none.
 
+use ringdove_protocol::wire::{ChangeSet, ProposedChange};
+
 use crate::cli::connection::Client;
 use crate::cli::output::Output;
-use crate::wire::{ChangeSet, ProposedChange};
 
 /// The warnings that `lost_copies` gives in its own words, also for nodes of earlier releases.
 const NOTED_ANYWAY: [&str; 2] = ["few-members", "zone-without-copies"];

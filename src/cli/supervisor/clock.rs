@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 /// The time since the machine was booted, including the time for which it was suspended.
 pub(crate) fn now() -> Duration {
-    crate::rt::since_boot()
+    ringdove_io::rt::since_boot()
 }
 
 /// One moment on both clocks.

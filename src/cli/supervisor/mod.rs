@@ -33,6 +33,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command};
 use std::time::Duration;
 
+use ringdove_io::rt;
 use rustix::process::Signal;
 
 use self::channel::Order;
@@ -41,7 +42,6 @@ use self::schedule::{KILL_INTERVAL, KILL_TIMEOUT};
 use self::witness::Witness;
 use super::args::Format;
 use super::exit::Exit;
-use crate::rt;
 
 pub(crate) use channel::{Ending, Report};
 pub(crate) use clock::{Deadlines, Moment, now};

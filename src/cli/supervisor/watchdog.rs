@@ -15,6 +15,7 @@ use std::time::Duration;
 use async_channel::Receiver;
 use futures_lite::future;
 use nix::unistd::{self, getpgid, getpgrp};
+use ringdove_io::rt;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, setsid};
 
@@ -26,7 +27,6 @@ use super::schedule::{KILL_INTERVAL, Schedule, Step};
 use super::signals::Signals;
 use crate::cli::exit::Exit;
 use crate::cli::process::termination::STOP_SIGNALS;
-use crate::rt;
 
 /// The first argument of a watchdog. It passes the others on to the launcher.
 pub(super) const ROLE: &str = "--internal-lease-watchdog";

@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringdove_client::GetResponse;
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Member, MemberNumber, View};
+use ringdove_protocol::testing::rings::{member, ring_of};
+use ringdove_protocol::wire::{Explanation, Inspected, ValuePreview};
+
 use super::*;
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, Value};
-use crate::client::GetResponse;
-use crate::key::Key;
-use crate::ring::{Member, MemberNumber, View};
-use crate::rings::{member, ring_of};
-use crate::wire::{Explanation, Inspected, ValuePreview};
 
 /// One key on five nodes, a to e, of which the first three are its replicas.
 struct World {

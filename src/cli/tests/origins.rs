@@ -1,11 +1,11 @@
 //! Golden tests of `explain` for counters and collections.
 
+use ringdove_protocol::causality::{Actor, Dot};
+use ringdove_protocol::types::{Amount, Content, Contribution, DataType, Score};
 use serde_json::{from_value, json};
 
 use super::*;
-use crate::causality::{Actor, Dot};
 use crate::cli::typed::origins::{Explained, Origin};
-use crate::types::{Amount, Content, Contribution, DataType, Score};
 
 const NOW_MS: u64 = 1_794_000_000_000;
 

@@ -3,13 +3,14 @@
 use std::num::NonZeroU128;
 use std::time::Duration;
 
+use ringdove_client::{FeedEvent, Versioned};
+use ringdove_protocol::causality::{Actor, Dot, DotSet, Meta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{ChangePage, ChangedKey, FeedCursor, KeyState, LeaseInfo, Version};
+
 use super::golden;
-use crate::causality::{Actor, Dot, DotSet, Meta, Value};
-use crate::client::{FeedEvent, Versioned};
-use crate::key::Key;
 use crate::render::*;
-use crate::types::DataType;
-use crate::wire::{ChangePage, ChangedKey, FeedCursor, KeyState, LeaseInfo, Version};
 
 fn dot(counter: u64) -> Dot {
     Dot::new(Actor::new(1, 0xa1_b2c0), counter)

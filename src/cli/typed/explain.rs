@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{Amount, Content, Contribution, DataType};
+use ringdove_protocol::wire::Description;
 use serde::Serialize;
 
 use super::lines::{KeyJson, MemberJson, answer_line};
@@ -11,9 +14,6 @@ use crate::cli::columns::plain_columns;
 use crate::cli::error::type_names::noun;
 use crate::cli::paint::Paint;
 use crate::cli::words::{self, count, preview};
-use crate::key::Key;
-use crate::types::{Amount, Content, Contribution, DataType};
-use crate::wire::Description;
 
 const PREVIEW_WIDTH: usize = 40;
 

@@ -4,22 +4,22 @@
 //! set and not added, and only the members that the key lacks are written.
 
 use bytes::Bytes;
+use ringdove_client::{RequestError, Terms};
+use ringdove_core::storage::TypedValue;
+use ringdove_protocol::causality::later;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{DataType, parse_integer};
+use ringdove_protocol::wire::{
+    Command, CommandError, CommandResult, Conditions, Consistency, Description, End, Expiry,
+    Increment, ListCommand, Member,
+};
 
 use super::lines::parts;
 use super::{run, unfitting};
-use crate::causality::later;
 use crate::cli::args::expiry::{self, is_same_deadline};
 use crate::cli::connection::Client;
 use crate::cli::error::type_names::{actual_type, value_noun};
 use crate::cli::words::count;
-use crate::client::{RequestError, Terms};
-use crate::key::Key;
-use crate::storage::TypedValue;
-use crate::types::{DataType, parse_integer};
-use crate::wire::{
-    Command, CommandError, CommandResult, Conditions, Consistency, Description, End, Expiry,
-    Increment, ListCommand, Member,
-};
 
 /// What an import did with a value.
 #[derive(Debug, Clone, PartialEq, Eq)]

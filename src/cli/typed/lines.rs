@@ -16,16 +16,16 @@
 //!
 //! Not here: parsing them (`input::members`).
 
+use ringdove_client::GetResponse;
+use ringdove_core::storage::TypedValue;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{Content, DataType, Decimal, parse_integer};
+use ringdove_protocol::wire::{KeyTypes, Member};
 use serde::Serialize;
 
 use crate::cli::error::type_names::family;
 use crate::cli::render::{JsonBytes, get_form, json_line, score_json};
 use crate::cli::words;
-use crate::client::GetResponse;
-use crate::key::Key;
-use crate::storage::TypedValue;
-use crate::types::{Content, DataType, Decimal, parse_integer};
-use crate::wire::{KeyTypes, Member};
 
 /// The most members of a part, and the most bytes of one with several members.
 const PART_MEMBERS_MAX: usize = 1000;

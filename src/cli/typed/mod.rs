@@ -6,14 +6,17 @@ pub(crate) mod import;
 pub(crate) mod lines;
 pub(crate) mod origins;
 
+use ringdove_client::{InvalidRequest, RequestError, Terms};
+use ringdove_core::storage::TypedValue;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{
+    Command, CommandError, CommandResult, Consistency, FailureReason, ListCommand,
+};
+
 use super::connection::Client;
 use super::output::Output;
 use super::render::key_text;
-use crate::client::{InvalidRequest, RequestError, Terms};
-use crate::key::Key;
-use crate::storage::TypedValue;
-use crate::types::DataType;
-use crate::wire::{Command, CommandError, CommandResult, Consistency, FailureReason, ListCommand};
 
 const COLLECTIONS: [DataType; 3] = [DataType::Hash, DataType::Set, DataType::SortedSet];
 

@@ -1,13 +1,13 @@
 //! Reads the writes and increments that a counter or the members of a collection consist of.
 
 use bytes::Bytes;
+use ringdove_client::{RequestError, Terms};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{Content, Contribution, DataType};
+use ringdove_protocol::wire::{Command, CommandResult, Consistency, Description};
 
 use crate::cli::connection::Client;
 use crate::cli::typed::{reading, run, unfitting};
-use crate::client::{RequestError, Terms};
-use crate::key::Key;
-use crate::types::{Content, Contribution, DataType};
-use crate::wire::{Command, CommandResult, Consistency, Description};
 
 /// How many members are explained if none is named.
 const SHOWN_MAX: usize = 20;

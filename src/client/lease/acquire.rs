@@ -6,14 +6,15 @@
 use std::future::IntoFuture;
 use std::time::{Duration, Instant};
 
+use ringdove_io::rt;
+use ringdove_protocol::wire::{BadWriter, LeaseCommand, LeaseInfo, Level, NAME_BYTES_MAX};
+
 use super::{Lease, LeaseAnswer, LeaseGrant, LeaseGuard, Term};
 use crate::backoff::Backoff;
 use crate::request::Boxed;
-use crate::rt;
 use crate::serial::unfitting;
 use crate::watch::KeyWatcher;
 use crate::{ClientError, InvalidRequest, RequestError};
-use ringdove_protocol::wire::{BadWriter, LeaseCommand, LeaseInfo, Level, NAME_BYTES_MAX};
 
 /// The shortest and the longest time between two attempts at a lease that stays held.
 const WAIT_RANGE: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(60));

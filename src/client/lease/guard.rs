@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 
 use async_channel::{Receiver, Sender};
 use futures_lite::FutureExt;
+use ringdove_io::rt;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{CommandError, LeaseInfo};
 use thiserror::Error;
 
 use super::{Lease, LeaseGrant, LeaseRenewal, Suspends, Term};
 use crate::backoff::Backoff;
-use crate::rt;
 use crate::{ClientError, RequestError};
-use ringdove_protocol::key::Key;
-use ringdove_protocol::wire::{CommandError, LeaseInfo};
 
 /// A renewal is due when the validity divided by this has passed.
 const RENEWAL_DIVISOR: u32 = 3;

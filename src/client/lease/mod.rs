@@ -11,15 +11,16 @@ pub use guard::{LeaseGuard, LeaseLoss};
 
 use std::time::{Duration, Instant};
 
+use ringdove_io::rt;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Command, CommandResult, LeaseCommand, LeaseInfo};
+
 use super::backoff::Backoff;
 use super::invalid::LEASE_TTL_MAX;
 use super::request::whole_millis;
 use super::retry_policy::millis;
 use super::serial::{Serial, unfitting};
 use super::{Client, ClientError, InvalidRequest, RequestError};
-use crate::rt;
-use ringdove_protocol::key::Key;
-use ringdove_protocol::wire::{Command, CommandResult, LeaseCommand, LeaseInfo};
 
 /// The default clock tolerance is the TTL divided by this.
 const TOLERANCE_DIVISOR: u32 = 10;

@@ -12,11 +12,11 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use rand::seq::SliceRandom;
+use ringdove_io::rt;
+use ringdove_protocol::wire::{Answer, FailureReason, Question, Response};
 
 use super::Pool;
 use crate::connection::Connection;
-use crate::rt;
-use ringdove_protocol::wire::{Answer, FailureReason, Question, Response};
 
 /// The interval at which the task looks whether the members may have changed.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);

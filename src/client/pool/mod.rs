@@ -14,6 +14,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
+use ringdove_io::dial::DialError;
+use ringdove_io::rt;
+
 use super::connection::{Carries, Connection};
 use super::dial::{ClientIdentity, DialedConnection, dial};
 use super::endpoints::{Endpoints, MEMBERS_MAX};
@@ -22,8 +25,6 @@ use super::failover::{FailoverOrder, PREFERRED_ENDPOINT};
 use super::permits::Permits;
 use super::spares::Spares;
 use super::staggered::Staggered;
-use crate::rt;
-use ringdove_io::dial::DialError;
 
 use replicas::Replicas;
 pub(super) use replicas::Route;

@@ -11,13 +11,14 @@ use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
+use ringdove_io::rt;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::{Answer, FailureReason, Question, Response, RingInfo};
+
 use super::{Pool, lock};
 use crate::connection::{Carries, Connection};
 use crate::dial::dial;
 use crate::routes::Routes;
-use crate::rt;
-use ringdove_protocol::ring::Token;
-use ringdove_protocol::wire::{Answer, FailureReason, Question, Response, RingInfo};
 
 /// A client fetches the ring after this many requests, so that a short-lived one never does.
 const REQUESTS_BEFORE_ROUTING: u32 = 100;

@@ -2,9 +2,10 @@
 
 use std::thread::JoinHandle;
 
+use ringdove_protocol::ring::ClusterId;
+
 use super::node::wait_until;
 use super::*;
-use ringdove_protocol::ring::ClusterId;
 
 /// The refusal in the words of one node. It has no typed reason, like those of earlier releases.
 fn too_few(words: &str) -> Message {
@@ -64,7 +65,7 @@ fn concurrent_requests_that_are_refused_share_one_new_connection() {
     let client = connect(&[&first, &second]).expect("connected");
     let reads = (0..READS).map(|number| {
         let (client, name) = (client.clone(), format!("k{number}"));
-        crate::rt::spawn(async move {
+        ringdove_io::rt::spawn(async move {
             let got = client.get(&key(&name)).timeout(TEST_TIMEOUT).await.expect("read at bob");
             assert_eq!(got.bytes(), Some(&Bytes::from(name)));
         })

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ringdove_io::rt;
+use ringdove_protocol::wire::{Request, Response};
+
 use crate::backoff::Backoff;
 use crate::pool::Reservation;
-use crate::rt;
 use crate::{Client, ClientOptions, RequestError};
-use ringdove_protocol::wire::{Request, Response};
 
 /// The least time from a request whose answer had no news to the next one. A node may end a wait
 /// early, and must not be asked in a busy loop then.

@@ -6,14 +6,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::ring::steps::{Report, SettingChange, Verdict};
+use ringdove_protocol::ring::{MemberNumber, NodeId, View};
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::datagram::{Datagram, Hello};
+use ringdove_protocol::wire::gossip::{DiskState, StallCause};
+use ringdove_protocol::wire::{ChangeOutcome, ChangeSet, CheckId, FailureReason, ProposedChange};
+
 use super::state::ControlState;
-use crate::causality::Actor;
-use crate::ring::steps::{Report, SettingChange, Verdict};
-use crate::ring::{MemberNumber, NodeId, View};
-use crate::wire::control::ControlMessage;
-use crate::wire::datagram::{Datagram, Hello};
-use crate::wire::gossip::{DiskState, StallCause};
-use crate::wire::{ChangeOutcome, ChangeSet, CheckId, FailureReason, ProposedChange};
 
 /// The secrets that protect a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -177,7 +178,7 @@ pub enum Outcome {
 pub enum Ask {
     /// Apply all these changes at once, if `basis` is empty or still matches the ring.
     Change {
-        /// See [`PlanInfo::basis`](crate::wire::PlanInfo::basis).
+        /// See [`PlanInfo::basis`](ringdove_protocol::wire::PlanInfo::basis).
         basis: String,
         /// The changes.
         changes: Vec<ProposedChange>,
@@ -186,7 +187,7 @@ pub enum Ask {
     Setting(SettingChange),
     /// Like [`Ask::Change`], for changes that may include the copies.
     Apply {
-        /// See [`PlanInfo::basis`](crate::wire::PlanInfo::basis).
+        /// See [`PlanInfo::basis`](ringdove_protocol::wire::PlanInfo::basis).
         basis: String,
         /// The changes.
         set: ChangeSet,

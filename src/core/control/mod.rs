@@ -71,10 +71,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::ring::{MemberNumber, NodeId, Ring, View};
-use crate::timeouts::TimeoutFactor;
-use crate::wire::RecoveryState;
-use crate::wire::gossip::{Claim, DiskSpace};
+use ringdove_protocol::ring::{MemberNumber, NodeId, Ring, View};
+use ringdove_protocol::timeouts::TimeoutFactor;
+use ringdove_protocol::wire::RecoveryState;
+use ringdove_protocol::wire::gossip::{Claim, DiskSpace};
 
 use core::{Core, Phase, RingEvent};
 use discovery::foreign_nodes::ForeignNodes;

@@ -3,6 +3,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ringdove_protocol::ring::{NodeId, Ring};
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::datagram::{Datagram, FoundingStage, Hello};
+use ringdove_protocol::wire::gossip::Protocols;
+use ringdove_protocol::wire::{RingRequest, legacy};
+
 use super::Control;
 use super::core::Phase;
 use super::discovery::outdated;
@@ -11,11 +17,6 @@ use super::founding::{Decision, Pending};
 use super::gossip::Ignored;
 use super::leader::upgrade;
 use super::recovery::succession;
-use crate::ring::{NodeId, Ring};
-use crate::wire::control::ControlMessage;
-use crate::wire::datagram::{Datagram, FoundingStage, Hello};
-use crate::wire::gossip::Protocols;
-use crate::wire::{RingRequest, legacy};
 
 impl Control {
     pub(super) fn on_datagram(&mut self, from: SocketAddr, bytes: &[u8]) {

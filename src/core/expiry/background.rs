@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use crate::causality::Renewal;
-use crate::key::Key;
-use crate::ring::{CLOCK_SKEW_MAX_MS, Feature, Slot, View};
-use crate::rules::{Rule, holds};
-use crate::wire::Level;
+use ringdove_protocol::causality::Renewal;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{CLOCK_SKEW_MAX_MS, Feature, Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::Level;
 
 /// How much later each further replica removes a value. It is long because many values that expire
 /// at once take the first replica a while, and it needs no help with them.

@@ -1,8 +1,8 @@
 //! What a request with commands does about the values of its key that seem to have expired.
 
-use crate::ring::{Slot, View};
-use crate::rules::{Rule, holds};
-use crate::wire::{Command, Expiry, Level, Options};
+use ringdove_protocol::ring::{Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Command, Expiry, Level, Options};
 
 /// A request whose key has something that seems expired.
 #[derive(Debug, Clone, Copy)]

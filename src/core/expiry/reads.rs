@@ -1,7 +1,7 @@
 //! What a plain read owes to an expired value that it hides.
 
-use crate::rules::{Rule, holds};
-use crate::wire::{Level, Options};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Level, Options};
 
 /// A read that has met an expired value.
 #[derive(Debug, Clone, Copy)]

@@ -19,20 +19,21 @@
 //! its order among the commands of its connection (`session`), and the rules of replication
 //! (`shard::batched`).
 
+use ringdove_protocol::causality::ValueRef;
+use ringdove_protocol::fields::{Reader, WriteFields};
+use ringdove_protocol::key::{KEY_BYTES_MAX, Key};
+use ringdove_protocol::ring::BucketPolicy;
+use ringdove_protocol::wire::{
+    BATCHED_BYTES_MAX, Basis, BatchTerms, BatchedCommand, Command, CommandResult, CommandRunner,
+    Commands, ConfirmedReplica, KeyAccess, Level, PlainKey, Put, Request,
+};
+
 use super::commands::{COMMANDS, begin, index_of};
 use super::observer::is_hit;
 use super::parse::{Arguments, Parsed, Parser, peek};
 use super::plan::Combine;
 use super::reply::{Reply, Version, length};
 use super::step::{Settings, Step};
-use crate::causality::ValueRef;
-use crate::fields::{Reader, WriteFields};
-use crate::key::{KEY_BYTES_MAX, Key};
-use crate::ring::BucketPolicy;
-use crate::wire::{
-    BATCHED_BYTES_MAX, Basis, BatchTerms, BatchedCommand, Command, CommandResult, CommandRunner,
-    Commands, ConfirmedReplica, KeyAccess, Level, PlainKey, Put, Request,
-};
 
 const IS_RESP3: u8 = 1;
 const IS_STRICT: u8 = 2;

@@ -6,7 +6,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::key::KEY_BYTES_MAX;
+use ringdove_protocol::key::KEY_BYTES_MAX;
 
 /// A pattern that is prepared for many keys or members. It tries all positions at once, as the bits
 /// of a few words (the shift-and algorithm), so a long pattern does not stall the node.

@@ -1,11 +1,11 @@
 //! The interface to the language of scripts, which this crate does not depend on.
 
 use bytes::Bytes;
+use ringdove_protocol::types::Score;
+use ringdove_protocol::wire::{ScriptBudget, ScriptFailure};
 
 use super::parse::{Arguments, Parsed, Parser};
 use super::reply::{Reply, Version, length};
-use crate::types::Score;
-use crate::wire::{ScriptBudget, ScriptFailure};
 
 /// A reply on its way to or from a script.
 #[derive(Debug, Clone, PartialEq)]

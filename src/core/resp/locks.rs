@@ -14,8 +14,7 @@ use std::hash::BuildHasher;
 
 use foldhash::HashMap;
 use foldhash::fast::FixedState;
-
-use crate::ring::Token;
+use ringdove_protocol::ring::Token;
 
 /// The locks of the keys in use, by the key's hash. Two keys with the same hash merely wait for
 /// each other.

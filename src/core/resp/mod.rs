@@ -64,4 +64,4 @@ pub use source_reply::{SourceReply, write_command};
 pub use statistics::{ClientRecord, CommandCounts, SlowEntry};
 pub use step::Settings;
 
-crate::released_names!(resp);
+ringdove_protocol::released_names!(resp);

@@ -6,6 +6,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringdove_protocol::key::KEY_BYTES_MAX;
+use ringdove_protocol::wire::{ClientFront, SLOW_MICROS, SlowRequest};
 
 use super::channels::subscriptions::Kind;
 use super::commands::{COMMANDS, Footprint, index_of, refusal_in};
@@ -13,8 +15,6 @@ use super::parse::Arguments;
 use super::reply::{Reply, Version};
 use super::statistics::{ClientRecord, CommandCounts, SlowEntry};
 use super::step::Settings;
-use crate::key::KEY_BYTES_MAX;
-use crate::wire::{ClientFront, SLOW_MICROS, SlowRequest};
 
 /// As in Redis, the slow log has this many arguments of a command, and this many bytes of each.
 const LOGGED_ARGUMENTS: usize = 32;

@@ -9,8 +9,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-
-use crate::key::VALUE_BYTES_MAX;
+use ringdove_protocol::key::VALUE_BYTES_MAX;
 
 /// The maximum size of a command, in bytes.
 pub const COMMAND_BYTES_MAX: usize = 64 << 20;

@@ -4,15 +4,15 @@
 //! move to the address in such a message. Not here: the way to the subscribers (`server`).
 
 use bytes::Bytes;
-
-use super::reply::Reply;
-use super::step::{Settings, refusal};
-use crate::key::{Key, VALUE_BYTES_MAX};
-use crate::ring::Feature;
-use crate::wire::{
+use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
+use ringdove_protocol::ring::Feature;
+use ringdove_protocol::wire::{
     CHANNEL_BYTES_MAX, Denial, FailureReason, KeyEvent, Notification, Publish, RequiredRole,
     Response, Scope, bucket_of_channel,
 };
+
+use super::reply::Reply;
+use super::step::{Settings, refusal};
 
 /// The channels of Sentinel whose names begin with no sign.
 const UNSIGNED_EVENTS: [&[u8]; 4] =

@@ -4,10 +4,10 @@
 //! strings are always one line.
 
 use bytes::Bytes;
+use ringdove_protocol::fields::WriteFields;
+use ringdove_protocol::types::{Content, Score};
 
 use super::chunks::Chunks;
-use crate::fields::WriteFields;
-use crate::types::{Content, Score};
 
 /// The version of the protocol that a connection speaks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,11 +8,13 @@ use std::iter::Enumerate;
 use std::vec::IntoIter;
 
 use bytes::Bytes;
+use ringdove_protocol::wire::{
+    CommandResult, FailureReason, Request, RequestOutcome, Response, SideEffect,
+};
 
 use super::encoding::encode_in_steps;
 use super::reply::Reply;
 use super::step::{Continuation, STEP_BYTES, Settings, Step, StepResult};
-use crate::wire::{CommandResult, FailureReason, Request, RequestOutcome, Response, SideEffect};
 
 /// The maximum number of requests in flight for one command.
 pub const REQUESTS_MAX: usize = 128;
@@ -255,8 +257,9 @@ fn drop_values(answer: &mut Response) {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::wire::literal;
+
     use super::*;
-    use crate::wire::literal;
 
     #[test]
     fn only_an_error_that_comes_from_a_refusal_gets_advice_on_outages() {

@@ -12,10 +12,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::HashMap;
+use ringdove_protocol::wire::{
+    SCRIPT_BYTES_MAX, ScriptBudget, ScriptFailure, ScriptShare, SharedScripts,
+};
 
 use super::interpreter::Interpreter;
 use super::reply::Reply;
-use crate::wire::{SCRIPT_BYTES_MAX, ScriptBudget, ScriptFailure, ScriptShare, SharedScripts};
 
 /// The most scripts in the cache. A further one replaces the least recently used.
 const SCRIPTS_MAX: usize = 1_024;

@@ -15,6 +15,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringdove_protocol::key::VALUE_BYTES_MAX;
+use ringdove_protocol::ring::{Token, View};
+use ringdove_protocol::wire::{self, Publish, Response};
 
 use super::channels::subscriptions::push;
 use super::channels::{Broker, SubscriptionChanges};
@@ -33,9 +36,6 @@ use super::parse::{Arguments, ProtocolError};
 use super::reply::{Reply, Version, length};
 use super::running::{Finished, Running, Sender, value_bytes};
 use super::step::{Settings, Watch};
-use crate::key::VALUE_BYTES_MAX;
-use crate::ring::{Token, View};
-use crate::wire::{self, Publish, Response};
 
 /// A request's number is its command's number, followed by this many bits for its index in the
 /// command's step.

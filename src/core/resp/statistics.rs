@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use ringdove_protocol::wire::SlowRequest;
 
 use super::refusals::RefusalLog;
-use crate::wire::SlowRequest;
 
 /// The table of commands has fewer entries.
 pub(super) const COMMANDS_MAX: usize = 256;

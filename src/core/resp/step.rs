@@ -5,6 +5,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Dot, Value};
+use ringdove_protocol::key::{
+    DEFAULT_BUCKET, Key, SERIAL_PREFIX, is_serial_bucket, is_tagged_bucket,
+};
+use ringdove_protocol::ring::{
+    BucketPolicy, EventClasses, Feature, MemberNumber, RedisSettings, Ring, Token, View,
+    database_of,
+};
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{
+    Action, Basis, Consistency, FailureCode, FailureReason, Get, GetReply, Level, Operation,
+    Outcome, Put, PutReply, Read, Request, Response, Write,
+};
 
 use super::channels::Channels;
 use super::discovery::Discovery;
@@ -15,17 +28,6 @@ use super::parse::Arguments;
 use super::reply::{Reply, Version};
 use super::script_cache::Scripts;
 use super::statistics::ClientRecord;
-use crate::causality::{Dot, Value};
-use crate::key::{DEFAULT_BUCKET, Key, SERIAL_PREFIX, is_serial_bucket, is_tagged_bucket};
-use crate::ring::{
-    BucketPolicy, EventClasses, Feature, MemberNumber, RedisSettings, Ring, Token, View,
-    database_of,
-};
-use crate::types::DataType;
-use crate::wire::{
-    Action, Basis, Consistency, FailureCode, FailureReason, Get, GetReply, Level, Operation,
-    Outcome, Put, PutReply, Read, Request, Response, Write,
-};
 
 /// The next step of a command.
 #[allow(
@@ -190,7 +192,7 @@ impl Settings {
     pub fn note_existing(&mut self, name: &[u8]) {
         if let Some(Watch::Keys(watched)) = &self.watch
             && let Ok(key) = Key::new(&self.bucket, name)
-            && watched.get(&key) == Some(&crate::wire::Version::ABSENT.bits())
+            && watched.get(&key) == Some(&ringdove_protocol::wire::Version::ABSENT.bits())
         {
             self.watch = Some(Watch::Changed);
         }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::timeouts::TimeoutFactor;
+use ringdove_protocol::timeouts::TimeoutFactor;
 
 /// The settings of a shard. For a node with one shard, `ShardConfig { actor_nonce, seed,
 /// ..Default::default() }` is enough.
@@ -205,7 +205,7 @@ impl Default for ShardConfig {
             list_steps: 20_000,
             inspect_bytes_max: 64 << 20,
             members_per_step: 512,
-            members_per_transaction: crate::wire::TRANSACTION_MEMBERS_MAX,
+            members_per_transaction: ringdove_protocol::wire::TRANSACTION_MEMBERS_MAX,
         }
     }
 }

@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::causality::Actor;
-use crate::ring::steps::{Report, Verdict};
-use crate::ring::{MemberNumber, View};
-use crate::storage::{Batch, ReadTicket};
-use crate::wire::{
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::ring::steps::{Report, Verdict};
+use ringdove_protocol::ring::{MemberNumber, View};
+use ringdove_protocol::wire::{
     CommandBatch, Frame, JournalPage, Notification, Payload, RecoveryState, ReplyBatch, Request,
     Response,
 };
+
+use crate::storage::{Batch, ReadTicket};
 
 /// The current time, which the driver passes in.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,7 +2,7 @@
 //!
 //! Not here: which requests qualify for the fast path (`fast_path`).
 
-use crate::rules;
+use ringdove_protocol::rules;
 
 /// Whether the fast path is used. It always is, except in tests that break a rule of the slow path
 /// or compare the two paths.

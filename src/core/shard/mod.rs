@@ -76,10 +76,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::causality::Actor;
-use crate::ring::{MemberNumber, Slot, View};
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::ring::{MemberNumber, Slot, View};
+use ringdove_protocol::wire::{HintStats, LogStats, RecoveryState, ScriptEngine, literal};
+
 use crate::storage::{Store, StoreError, SyncJob};
-use crate::wire::{HintStats, LogStats, RecoveryState, ScriptEngine, literal};
 
 use self::core::Core;
 use actor_gc::ActorVotes;
@@ -110,7 +111,7 @@ pub use in_flight::send_buffer::{SendBuffer, To};
 pub use keys::{merge_pages, merge_sorted_pages};
 pub use metrics::Metrics;
 
-crate::released_names!(shard);
+ringdove_protocol::released_names!(shard);
 
 /// One shard of one node.
 ///
@@ -401,7 +402,7 @@ impl Shard {
     }
 
     /// The size and the counts of the key cache.
-    pub fn key_cache(&self) -> crate::wire::KeyCacheInfo {
+    pub fn key_cache(&self) -> ringdove_protocol::wire::KeyCacheInfo {
         let stats = self.core.store.index_stats();
         literal::KeyCacheInfo {
             bytes: self.core.store.memory(),
@@ -427,7 +428,10 @@ impl Shard {
     }
 
     /// Continues the journal from [`Shard::save_journal`]. Must be called before the first event.
-    pub fn restore_journal(&mut self, saved: &[u8]) -> Result<(), crate::fields::Malformed> {
+    pub fn restore_journal(
+        &mut self,
+        saved: &[u8],
+    ) -> Result<(), ringdove_protocol::fields::Malformed> {
         feed::restore_journal(&mut self.core, saved)
     }
 

@@ -1,9 +1,9 @@
 //! Errors of the store.
 
+use ringdove_protocol::fields::Malformed;
 use thiserror::Error;
 
 use super::FileName;
-use crate::fields::Malformed;
 
 /// The reason why the store refused a call. No earlier data are lost because of the call.
 #[derive(Debug, Error)]

@@ -88,4 +88,4 @@ pub use types::{
     ValuePointer, VictimSegments,
 };
 
-crate::released_names!(storage);
+ringdove_protocol::released_names!(storage);

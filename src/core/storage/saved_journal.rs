@@ -3,10 +3,11 @@
 //! The layout is in `src/core/storage/README.md`. Not here: keeping the journal (`shard`), and its file
 //! (`server`).
 
+use ringdove_protocol::checksum::crc32c;
+use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
+use ringdove_protocol::key::Key;
+
 use super::{Batch, LogEnd};
-use crate::checksum::crc32c;
-use crate::fields::{Malformed, Reader, WriteFields};
-use crate::key::Key;
 
 const FORMAT: u8 = 1;
 const PROCESS_BYTES_MIN: usize = 9;

@@ -6,15 +6,16 @@ use std::os::unix::fs::{MetadataExt, chown};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use ringdove_protocol::causality::{Actor, Dot, DotSet, Entry, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+
 use super::backup::log_copy::copy_log;
 use super::backup::snapshot::with_snapshot;
 use super::backup::verify;
 use super::files::names;
 use super::log::batch;
 use super::*;
-use crate::causality::{Actor, Dot, DotSet, Entry, Value};
-use crate::key::Key;
-use crate::ring::Token;
 
 const SMALL: Options = Options::with_segments(8 << 10);
 const KEYS: u64 = 40;

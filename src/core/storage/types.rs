@@ -2,11 +2,12 @@
 //!
 //! Not here: the records in which they are written (`record`).
 
+use ringdove_protocol::causality::{Delta, DotSet, Value};
+use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+
 use super::ReadTicket;
-use crate::causality::{Delta, DotSet, Value};
-use crate::fields::{Malformed, Reader, WriteFields};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 
 /// The number of a batch, ascending from 1 and never reused in a directory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -3,6 +3,9 @@
 //! Invariant: a counter is text, because it has more digits than a double holds. A score is a
 //! number unless it is infinite.
 
+use ringdove_protocol::ring::{MemberNumber, Ring};
+use ringdove_protocol::types::{Content, Contribution, Decimal, Score};
+use ringdove_protocol::wire::{CommandError, CommandResult, Description, Member, Results};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
@@ -12,9 +15,6 @@ use crate::http::headers::{set, set_short};
 use crate::http::problem::Problem;
 use crate::http::{self, FullResponse};
 use crate::render::{JsonBytes, json_line, words};
-use crate::ring::{MemberNumber, Ring};
-use crate::types::{Content, Contribution, Decimal, Score};
-use crate::wire::{CommandError, CommandResult, Description, Member, Results};
 
 /// A JSON object that is being built.
 #[derive(Default, Serialize)]

@@ -3,12 +3,12 @@
 use std::fmt::Write as _;
 
 use hyper::StatusCode;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{CommandError, FailureReason};
 
 use super::Shape;
 use crate::http::problem::Problem;
-use crate::key::Key;
-use crate::types::DataType;
-use crate::wire::{CommandError, FailureReason};
 
 /// The path of a key below a prefix, in a form that no client normalises.
 pub(super) fn path(prefix: &str, key: &Key) -> String {

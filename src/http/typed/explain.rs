@@ -2,14 +2,15 @@
 //!
 //! Replicas report only a key's plain values, so without its type a set would seem to be absent.
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{
+    Action, Command, CommandResult, Commands, Description, Level, Operation, Response,
+};
+
 use super::Shape;
 use super::errors::path;
 use crate::http::problem::Problem;
-use crate::key::Key;
 use crate::render::Remarks;
-use crate::wire::{
-    Action, Command, CommandResult, Commands, Description, Level, Operation, Response,
-};
 
 /// An explanation is most wanted when replicas do not answer, so it waits little for more.
 pub(crate) const TIMEOUT_MS: u32 = 2_000;

@@ -4,10 +4,10 @@
 
 use bytes::Bytes;
 use data_encoding::{BASE64, BASE64URL_NOPAD};
+use ringdove_protocol::types::{Bound, Decimal, Range, Score};
+use ringdove_protocol::wire::ScoreConditions;
 
 use crate::http::problem::Problem;
-use crate::types::{Bound, Decimal, Range, Score};
-use crate::wire::ScoreConditions;
 
 /// The error for a field or parameter.
 pub(crate) fn invalid(what: impl std::fmt::Display, hint: impl Into<String>) -> Problem {

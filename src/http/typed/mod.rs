@@ -20,11 +20,10 @@ pub(crate) mod reads;
 pub(crate) mod writes;
 
 use bytes::Bytes;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{Action, Commands, Consistency, Operation, Options};
 use serde::Serialize;
-
-use crate::key::Key;
-use crate::types::DataType;
-use crate::wire::{Action, Commands, Consistency, Operation, Options};
 
 /// A data type as HTTP clients name it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

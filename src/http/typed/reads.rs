@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use hyper::HeaderMap;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Command, Commands, ListCommand};
 
 use super::fields::{self, invalid};
 use super::{Shape, TypedRequest, Wanted};
 use crate::http::headers::{self, CONTEXT, FLOOR};
 use crate::http::problem::Problem;
 use crate::http::query::Query;
-use crate::key::Key;
-use crate::wire::{Command, Commands, ListCommand};
 
 /// How many members a page has if the client names no number.
 const DEFAULT_LIMIT: u32 = 100;

@@ -7,6 +7,10 @@ use std::fmt;
 
 use bytes::Bytes;
 use hyper::HeaderMap;
+use ringdove_io::text;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::Content;
+use ringdove_protocol::wire::{Command, Commands, Increment, Member};
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -19,10 +23,6 @@ use crate::http::preconditions::check_unconditional;
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::writes::{ttl_ms, writer};
-use crate::key::Key;
-use crate::text;
-use crate::types::Content;
-use crate::wire::{Command, Commands, Increment, Member};
 
 /// The most bytes of a body. The largest value fits into it in base64.
 pub(crate) const BODY_BYTES_MAX: usize = 12 << 20;

@@ -9,11 +9,11 @@ use bytes::Bytes;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
+use ringdove_core::resp::ScriptValue::{self, Array, Double, Integer, Map, Null, Set, Status};
+use ringdove_core::resp::{Interpreter, Program};
+use ringdove_protocol::wire::{ScriptBudget, ScriptFailure};
 
 use super::Lua51;
-use crate::resp::ScriptValue::{self, Array, Double, Integer, Map, Null, Set, Status};
-use crate::resp::{Interpreter, Program};
-use crate::wire::{ScriptBudget, ScriptFailure};
 
 /// A budget whose time does not run out in an unoptimised build.
 const PATIENT: ScriptBudget =

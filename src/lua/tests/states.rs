@@ -1,9 +1,10 @@
 //! A Lua state serves many runs, and none of them can tell.
 
+use ringdove_core::resp::{Interpreter, Program};
+use ringdove_protocol::wire::{ScriptBudget, ScriptFailure};
+
 use super::{Integer, Lua51, Null, PATIENT, ScriptValue};
 use crate::lua::states::kept_buckets;
-use crate::resp::{Interpreter, Program};
-use crate::wire::{ScriptBudget, ScriptFailure};
 
 /// Lists every table and function that a script can reach, and describes all their fields.
 const CRAWL: &str = r#"

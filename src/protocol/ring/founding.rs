@@ -107,7 +107,7 @@ fn replica_set(index: usize, members: &[Member], copies: usize) -> Vec<MemberNum
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rings::{member, ring_of};
+    use crate::testing::rings::{member, ring_of};
     use std::collections::{BTreeMap, BTreeSet};
 
     #[test]

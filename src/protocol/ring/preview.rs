@@ -210,7 +210,7 @@ mod tests {
     use super::*;
     use crate::ring::steps::Newcomer;
     use crate::ring::{Member, NodeId, SLOTS};
-    use crate::rings::{member, ring_of};
+    use crate::testing::rings::{member, ring_of};
 
     fn ring(zones: [&str; 4]) -> Ring {
         let zoned = |(zone, number): (&str, u16)| Member { zone: zone.into(), ..member(number) };

@@ -66,7 +66,7 @@ mod tests {
 
     use super::*;
     use crate::ring::{Liveness, Partition, Peer, Ring, Slot};
-    use crate::rings::{member, ring_of};
+    use crate::testing::rings::{member, ring_of};
 
     /// Whether member 1 can read and write a partition. Members 1 to 3 are in one zone, and 4 and 5
     /// in another.

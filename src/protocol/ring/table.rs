@@ -220,7 +220,7 @@ pub(super) mod tests {
     use super::*;
     use crate::causality::Actor;
     use crate::pack::{pack, unpack};
-    use crate::rings::{member, ring_of};
+    use crate::testing::rings::{member, ring_of};
 
     /// The ring of one member.
     pub fn alone() -> Ring {

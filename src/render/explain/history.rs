@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::causality::{Actor, DotSet};
-use crate::ring::MemberNumber;
-use crate::wire::{Explanation, ReplicaInfo, ValueInfo};
+use ringdove_protocol::causality::{Actor, DotSet};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{Explanation, ReplicaInfo, ValueInfo};
 
 /// A key's history, as far as the members that answered still know it.
 #[derive(Debug)]
@@ -162,7 +162,7 @@ impl<'a> History<'a> {
     pub(super) fn replicas(&self) -> Vec<String> {
         let names: BTreeMap<_, _> =
             self.explanation.names.iter().map(|(number, name)| (*number, name)).collect();
-        let name = |number: &crate::ring::MemberNumber| match names.get(number) {
+        let name = |number: &ringdove_protocol::ring::MemberNumber| match names.get(number) {
             Some(name) => (*name).clone(),
             None => format!("member {number}"),
         };

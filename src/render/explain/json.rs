@@ -1,14 +1,14 @@
 //! An explanation as JSON.
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Explanation, ReplicaInfo};
 use serde::Serialize;
 
 use super::history::History;
 use super::reasons::reasons;
 use super::{Remarks, outlook, verdict};
-use crate::key::Key;
 use crate::render::words::time;
 use crate::render::{JsonBytes, json_line, with_ancestor};
-use crate::wire::{Explanation, ReplicaInfo};
 
 /// The explanation as JSON: the conclusions of its [`History`] with the caller's remarks, then the
 /// answer of every replica.

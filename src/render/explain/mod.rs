@@ -14,15 +14,16 @@ use std::fmt::Write as _;
 
 use self::history::History;
 pub(crate) use self::json::explain_json;
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Ancestry, Explanation, ReplicaInfo};
+
 use self::reasons::reasons;
 use self::timeline::timeline;
 use super::{ancestor_text, pick_first_command, resolve_command};
-use crate::causality::DotSet;
-use crate::key::Key;
 use crate::render::columns::{columns, folded};
 use crate::render::paint::Paint;
 use crate::render::words::{count, day, list, wrapped};
-use crate::wire::{Ancestry, Explanation, ReplicaInfo};
 
 /// What the caller knows about a key beyond the copies of its plain values.
 #[derive(Debug, Default)]

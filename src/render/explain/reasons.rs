@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::wire::ReplicaInfo;
+
 use super::history::{History, HistoryValue};
 use crate::render::words::{list, time_between};
-use crate::wire::ReplicaInfo;
 
 /// The reasons for the key's state, in sentences.
 pub(super) fn reasons(history: &History<'_>) -> Vec<String> {

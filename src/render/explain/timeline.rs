@@ -1,9 +1,10 @@
 //! The values of a key in the order of their writes, with lines from each to those whose writers
 //! had read it.
 
+use ringdove_protocol::causality::DotSet;
+
 use super::graph::{Event, Row, draw};
 use super::history::{History, HistoryValue};
-use crate::causality::DotSet;
 use crate::render::paint::Paint;
 use crate::render::words::{list, preview, time, time_of_day, wrapped};
 

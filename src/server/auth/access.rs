@@ -9,11 +9,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::security::{Grant, Role, SecretId, number_text};
-use crate::server::network::listen::canonical;
-use crate::wire::{
+use ringdove_io::security::{Grant, Role, SecretId, number_text};
+use ringdove_protocol::wire::{
     ClusterRequest, Denial, ProposedChange, Question, Request, RequestSpec, RequiredRole, Scope,
 };
+
+use crate::server::network::listen::canonical;
 
 /// The rights of a connection's caller.
 #[derive(Debug, Clone)]

@@ -6,8 +6,8 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::control::{Notice, Severity};
-use crate::security::{FileProblem, HostCertificate, Secrets, is_readable_by_all};
+use ringdove_core::control::{Notice, Severity};
+use ringdove_io::security::{FileProblem, HostCertificate, Secrets, is_readable_by_all};
 
 /// A certificate is reported from this many seconds before it expires. ACME clients renew 90-day
 /// certificates when 30 days are left, so this means that a renewal is overdue.

@@ -5,9 +5,9 @@
 //! or a forced epoch, accepts the tokens that were revoked since then. No node can know their
 //! numbers.
 
-use crate::control::{Notice, Severity};
-use crate::ring::Ring;
-use crate::security::number_text;
+use ringdove_core::control::{Notice, Severity};
+use ringdove_io::security::number_text;
+use ringdove_protocol::ring::Ring;
 
 /// The code of the notice that revocations may have been undone.
 pub(super) const REVOCATIONS_UNDONE: &str = "revocations-undone";

@@ -11,6 +11,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use async_channel::{Receiver, Sender};
+use ringdove_core::control::Notice;
+use ringdove_io::rt;
+use ringdove_io::security::{NodeSecurity, SecretId, Stream, Token, TokenError};
+use ringdove_protocol::ring::Ring;
 
 use super::access::{AUDIT_TARGET, Access};
 use super::auth_failures::AuthFailureLog;
@@ -18,10 +22,6 @@ use super::auth_failures::AuthFailureLog;
 use super::credential_files::FileGauges;
 use super::credential_files::{CODES, CredentialFiles};
 use super::revocations::{REVOCATIONS_UNDONE, Revocations, Update};
-use crate::control::Notice;
-use crate::ring::Ring;
-use crate::rt;
-use crate::security::{NodeSecurity, SecretId, Stream, Token, TokenError};
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::notices::Notices;
 

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::control::{ConfigError, Notice, Severity, unusable};
-use crate::rt;
+use ringdove_core::control::{ConfigError, Notice, Severity, unusable};
+use ringdove_io::rt;
+
 use crate::server::data::config::NodeConfig;
 use crate::server::network::listen::{canonical, is_local};
 use crate::server::state::context::NodeContext;

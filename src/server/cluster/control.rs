@@ -11,16 +11,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_lite::FutureExt;
+use ringdove_core::control::{Ask, Control, Effect, Event, Outcome};
+use ringdove_core::resp::Topology;
+use ringdove_core::shard::event::Origin;
+use ringdove_io::rt;
+use ringdove_protocol::ring::{MemberNumber, Roster, View};
+use ringdove_protocol::wire::gossip::DiskSpace;
+use ringdove_protocol::wire::{
+    Answer, ChangePlan, ChangeSet, ClusterAnswer, ClusterRequest, FailureReason, LaneCheck,
+    LogStats, PolicyList, Question, Response,
+};
 
 use super::control_disk::ControlDisk;
 use super::control_links::ControlLinks;
 use super::datagrams::{Datagrams, Packet};
 use super::dial::Dialler;
 use super::redis_notices;
-use crate::control::{Ask, Control, Effect, Event, Outcome};
-use crate::resp::Topology;
-use crate::ring::{MemberNumber, Roster, View};
-use crate::rt;
 use crate::server::actor_gc::fence_on_all_shards;
 use crate::server::data::growth::LogGrowth;
 use crate::server::network::lanes::lane_count;
@@ -31,12 +37,6 @@ use crate::server::queues::control_mailbox::{
 use crate::server::queues::inbox::{Completion, Mailbox, frame_of};
 use crate::server::requests::validation::ControlRequest;
 use crate::server::state::context::NodeContext;
-use crate::shard::event::Origin;
-use crate::wire::gossip::DiskSpace;
-use crate::wire::{
-    Answer, ChangePlan, ChangeSet, ClusterAnswer, ClusterRequest, FailureReason, LaneCheck,
-    LogStats, PolicyList, Question, Response,
-};
 
 /// The most plans that are computed at the same time.
 const MAX_CONCURRENT_PLANS: usize = 1;

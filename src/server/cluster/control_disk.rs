@@ -9,12 +9,12 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
+use ringdove_core::control::{ControlState, Event};
+use ringdove_core::storage::{free_bytes, key_file_bytes};
+use ringdove_io::rt;
 
-use crate::control::{ControlState, Event};
-use crate::rt;
 use crate::server::data::data_directory::DataDirectory;
 use crate::server::state::context::NodeContext;
-use crate::storage::{free_bytes, key_file_bytes};
 
 /// How long an answer to a client waits for the disk, before it is given from what is known.
 const PATIENCE: Duration = Duration::from_millis(250);

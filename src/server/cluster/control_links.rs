@@ -17,15 +17,15 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWriteExt, FutureExt};
+use ringdove_io::rt;
+use ringdove_io::security::Stream;
+use ringdove_protocol::ring::NodeId;
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::{self, Greeting, HEADER_BYTES, Kind, Purpose};
 
-use crate::ring::NodeId;
-use crate::rt;
-use crate::security::Stream;
 use crate::server::network::greet;
 use crate::server::queues::control_mailbox::ReceivedMessage;
 use crate::server::state::context::NodeContext;
-use crate::wire::control::ControlMessage;
-use crate::wire::{self, Greeting, HEADER_BYTES, Kind, Purpose};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -22,17 +22,17 @@ use std::time::{Duration, Instant};
 use async_channel::{Receiver, Sender};
 use futures_lite::{AsyncWrite, AsyncWriteExt, FutureExt};
 use rand::RngExt;
+use ringdove_core::control::Dialled;
+use ringdove_io::rt;
+use ringdove_io::security::Stream;
+use ringdove_protocol::timeouts::TimeoutFactor;
+use ringdove_protocol::wire::{self, Greeting, Kind, Refusal};
 
-use crate::control::Dialled;
-use crate::rt;
-use crate::security::Stream;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::metrics::descriptors::raise_limit;
 use crate::server::network::dual_stack::SecondAddresses;
 use crate::server::network::greet;
 use crate::server::network::listen::canonical;
-use crate::timeouts::TimeoutFactor;
-use crate::wire::{self, Greeting, Kind, Refusal};
 
 /// How long connecting may take, and then the other node's answer.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);

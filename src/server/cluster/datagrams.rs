@@ -11,23 +11,23 @@ use std::time::Instant;
 
 use futures_lite::FutureExt;
 use rand::RngExt;
+use ringdove_core::control::{Dialled, Notice, Secrecy, Severity};
+use ringdove_io::rt::UdpSocket;
+use ringdove_io::security::{Envelope, NodeSecurity, Opened, Stream};
+use ringdove_protocol::ring::NodeId;
+use ringdove_protocol::timeouts::TimeoutFactor;
+use ringdove_protocol::wire::datagram::{Datagram, FounderInfo, Hello};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{SendFlags, sendto};
 
 use super::datagram_links::{Arrival, DatagramLinks};
 use super::hello_queue::HelloQueue;
-use crate::control::{Dialled, Notice, Secrecy, Severity};
-use crate::ring::NodeId;
-use crate::rt::UdpSocket;
-use crate::security::{Envelope, NodeSecurity, Opened, Stream};
 use crate::server::auth::auth_failures::AuthFailureLog;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::network::dual_stack::SecondAddresses;
 use crate::server::network::links::Links;
 use crate::server::network::listen::canonical;
 use crate::server::notices::Notices;
-use crate::timeouts::TimeoutFactor;
-use crate::wire::datagram::{Datagram, FounderInfo, Hello};
 
 /// The size of the receive buffer. It is larger than any valid datagram, so a truncated one is
 /// invalid.

@@ -20,16 +20,16 @@ use std::time::Duration;
 
 use futures_lite::FutureExt;
 use rand::RngExt;
+use ringdove_core::control::Route;
+use ringdove_io::rt;
+use ringdove_io::security::{SecretId, Stream};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{Greeting, Purpose, Welcome};
 
-use crate::control::Route;
-use crate::ring::MemberNumber;
-use crate::rt;
-use crate::security::{SecretId, Stream};
 use crate::server::network::greet;
 use crate::server::network::lanes::{lane_count, shards_of_lane};
 use crate::server::queues::inbox::{Completion, NewLane};
 use crate::server::state::context::NodeContext;
-use crate::wire::{Greeting, Purpose, Welcome};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -4,8 +4,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::control::{Notice, Severity};
-use crate::resp::Refusal;
+use ringdove_core::control::{Notice, Severity};
+use ringdove_core::resp::Refusal;
+
 use crate::server::state::context::NodeContext;
 
 const REFUSED: &str = "redis-commands-refused";

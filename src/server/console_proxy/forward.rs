@@ -19,16 +19,16 @@ use hyper::header::{
 };
 use hyper::http::request::Parts;
 use hyper::{Request, Response, StatusCode};
+use ringdove_io::dial::DialDeadline;
+use ringdove_io::security::Credentials;
+use ringdove_protocol::ring::ClusterId;
+use ringdove_protocol::timeouts::TimeoutFactor;
 
-use crate::dial::DialDeadline;
 use crate::http::FullResponse;
 use crate::http::feed::wants_events;
 use crate::http::problem::Problem;
 use crate::http::query::Query;
-use crate::ring::ClusterId;
-use crate::security::Credentials;
 use crate::server::network::http_client::{HttpClient, ResponseLimits, SendError, StreamedBody};
-use crate::timeouts::TimeoutFactor;
 
 /// A ring change may take 22 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);

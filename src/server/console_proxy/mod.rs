@@ -26,14 +26,15 @@ use hyper::{Method, Request, StatusCode};
 use smol_hyper::rt::{FuturesIo, SmolTimer};
 
 pub(crate) use self::forward::ProxyTimeouts;
+use ringdove_io::rt::{self, TcpListener, TcpStream};
+use ringdove_io::security::Credentials;
+use ringdove_protocol::ring::ClusterId;
+
 use self::forward::{Forwarded, Forwarder, whole};
 use crate::http::console::{self, Resource};
 use crate::http::problem::{Problem, wrong_method};
 use crate::http::typed::writes::BODY_BYTES_MAX;
 use crate::http::{FullResponse, content, guard, json};
-use crate::ring::ClusterId;
-use crate::rt::{self, TcpListener, TcpStream};
-use crate::security::Credentials;
 use crate::server::network::socket_owner;
 use crate::server::queues::inbox::Permit;
 

@@ -18,13 +18,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rand::RngExt;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
-
-use super::node_note::{CONTROL, NODE, NodeNote, decode_node, encode_node, halves};
-use crate::control::ControlState;
-use crate::storage::{
+use ringdove_core::control::ControlState;
+use ringdove_core::storage::{
     BackupError, BackupSummary, BackupWriter, CheckReport, Damage, DetailedCheckReport, MANIFEST,
     Manifest, MetaFiles, Origin, examine, require_empty, restore_with,
 };
+
+use super::node_note::{CONTROL, NODE, NodeNote, decode_node, encode_node, halves};
 
 /// How much of its cluster's data a backup holds.
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -4,14 +4,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use ringdove_core::control::ConfigError;
+use ringdove_core::shard::ShardConfig;
+use ringdove_core::storage::{DirectoryError, Options, StoreError};
 use thiserror::Error;
 
 use super::syncer::SyncMode;
-use crate::control::ConfigError;
 use crate::server::network::fronts::Fronts;
 use crate::server::network::links::Links;
-use crate::shard::ShardConfig;
-use crate::storage::{DirectoryError, Options, StoreError};
 
 /// The default port of nodes and clients.
 pub const DEFAULT_PORT: u16 = 7400;

@@ -22,17 +22,17 @@ use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
 use rand::TryRng;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
+use ringdove_core::control::ControlState;
+use ringdove_core::storage::{
+    Batch, LogEnd, MANIFEST, MetaFiles, NonceChoice, RealDisk, RestoreFile, RestoreFileError,
+    RunEnd, note_end,
+};
+use ringdove_protocol::ring::NodeId;
 
 use super::config::StartError;
 use super::new_directory::{MissingParts, NewDirectory, SHARDS_MAX};
 use super::node_note::{
     CONTROL, FORMAT, INDEX_FORMAT, NODE, NodeNote, decode_node, encode_node, format_for, halves,
-};
-use crate::control::ControlState;
-use crate::ring::NodeId;
-use crate::storage::{
-    Batch, LogEnd, MANIFEST, MetaFiles, NonceChoice, RealDisk, RestoreFile, RestoreFileError,
-    RunEnd, note_end,
 };
 
 /// The space that is taken from a log for metadata on a full disk: the spare file and a few small

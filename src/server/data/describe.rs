@@ -3,9 +3,10 @@
 //! Invariant: no secret is shown. Not here: file access, and the metadata files of logs
 //! (`storage`).
 
+use ringdove_core::control::ControlState;
+use ringdove_core::storage::MetaFiles;
+
 use super::node_note::{CONTROL, NODE, decode_node};
-use crate::control::ControlState;
-use crate::storage::MetaFiles;
 
 /// Describes the fields in the bytes of `node.note` or `control.note`, or why they cannot be
 /// decoded. Returns `None` for any other file, and for a damaged one.

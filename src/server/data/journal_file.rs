@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use crate::shard::Shard;
+use ringdove_core::shard::Shard;
 
 fn path_of(data: &Path, number: u16) -> PathBuf {
     data.join(format!("journal-{number}"))

@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::storage::MetaFiles;
+use ringdove_core::storage::MetaFiles;
 
 /// The most shards of a directory.
 pub(super) const SHARDS_MAX: u16 = 64;

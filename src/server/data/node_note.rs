@@ -6,12 +6,11 @@
 use std::io;
 use std::net::SocketAddr;
 
+use ringdove_core::storage::{Batch, RunEnd};
+use ringdove_protocol::pack::{pack, unpack};
+use ringdove_protocol::ring::PROTOCOL_UNSWITCHED;
+use ringdove_protocol::wire::PROTOCOL_MAX;
 use serde::{Deserialize, Serialize};
-
-use crate::pack::{pack, unpack};
-use crate::ring::PROTOCOL_UNSWITCHED;
-use crate::storage::{Batch, RunEnd};
-use crate::wire::PROTOCOL_MAX;
 
 /// The names of the metadata files, without the extension `.note`.
 pub(in crate::server) const NODE: &str = "node";

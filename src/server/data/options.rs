@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::timeouts::TimeoutFactor;
+use ringdove_protocol::timeouts::TimeoutFactor;
 
 /// Further settings of a node, for [`Node::start_with`](crate::server::Node::start_with). Later
 /// releases add fields.

@@ -3,9 +3,10 @@
 use std::io;
 use std::path::Path;
 
+use ringdove_core::control::ControlState;
+use ringdove_core::storage::{BackupError, MetaFiles};
+
 use super::node_note::CONTROL;
-use crate::control::ControlState;
-use crate::storage::{BackupError, MetaFiles};
 
 /// The numbers of the tokens that the ring in a backup or data directory lists as revoked.
 pub fn revoked_tokens(dir: &Path) -> Result<Vec<u32>, BackupError> {

@@ -12,8 +12,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam_channel::{Sender, bounded};
-
-use crate::storage::{SegmentJob, SegmentJobResult};
+use ringdove_core::storage::{SegmentJob, SegmentJobResult};
 
 /// The pause after the first failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);

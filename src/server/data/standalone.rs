@@ -5,8 +5,8 @@
 
 use std::io;
 
-use crate::control::ControlState;
-use crate::storage::MetaFiles;
+use ringdove_core::control::ControlState;
+use ringdove_core::storage::MetaFiles;
 
 /// Whether the node of this directory was never in a cluster with others.
 pub fn ran_alone(notes: &MetaFiles) -> io::Result<bool> {
@@ -19,7 +19,7 @@ pub fn ran_alone(notes: &MetaFiles) -> io::Result<bool> {
 
 /// For each shard of the directory, the batch that its log must reach to be complete.
 #[cfg(feature = "cli")]
-pub(crate) fn synced_batches(notes: &MetaFiles) -> io::Result<Vec<crate::storage::Batch>> {
+pub(crate) fn synced_batches(notes: &MetaFiles) -> io::Result<Vec<ringdove_core::storage::Batch>> {
     let missing = || io::Error::new(io::ErrorKind::NotFound, "node.note is missing");
     let note = super::node_note::decode_node(&notes.load("node")?.ok_or_else(missing)?)?;
     Ok((0..note.shards).map(|shard| note.synced(shard)).collect())

@@ -12,9 +12,10 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use ringdove_core::storage::{Batch, SyncJob};
+
 use super::watchdog::Progress;
 use crate::server::metrics::counters::Counters;
-use crate::storage::{Batch, SyncJob};
 
 /// When written data is made durable with fsync.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -201,8 +202,9 @@ fn next(queue: &JobQueue, due: Instant) -> Option<SyncJob> {
 mod tests {
     use std::any::Any;
 
+    use ringdove_core::storage::SyncHandle;
+
     use super::*;
-    use crate::storage::SyncHandle;
     use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
 
     /// A mock file that reports when an fsync begins, and completes it on command.

@@ -9,8 +9,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::rt;
-use crate::shard::{Now, Shard};
+use ringdove_core::shard::{Now, Shard};
+use ringdove_io::rt;
 
 /// The least time between two writes of the file while the node runs.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);

@@ -14,11 +14,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
-
-use crate::control::{Activity, Watchdog};
-use crate::storage::lacks_room;
-use crate::timeouts::TimeoutFactor;
-use crate::wire::gossip::StallCause;
+use ringdove_core::control::{Activity, Watchdog};
+use ringdove_core::storage::lacks_room;
+use ringdove_protocol::timeouts::TimeoutFactor;
+use ringdove_protocol::wire::gossip::StallCause;
 
 /// What the threads of a node are doing.
 #[derive(Debug)]

@@ -9,16 +9,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::driver::Driver;
-use crate::ring::{MemberNumber, Slot};
-use crate::server::metrics::activity::DriverActivity;
-use crate::server::queues::inbox::frame_of;
-use crate::server::requests::activity_gathers::{ActivityGather, EarlyQuery};
-use crate::shard::event::Origin;
-use crate::wire::{
+use ringdove_core::shard::event::Origin;
+use ringdove_protocol::ring::{MemberNumber, Slot};
+use ringdove_protocol::wire::{
     Activity, ActivityMessage, ActivityQuery, ClusterAnswer, FailureReason, Payload, Request,
     Response, SlowRequest, TOP_MAX,
 };
+
+use super::driver::Driver;
+use crate::server::metrics::activity::DriverActivity;
+use crate::server::queues::inbox::frame_of;
+use crate::server::requests::activity_gathers::{ActivityGather, EarlyQuery};
 
 /// How long the other members have to answer.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use crate::shard::event::Origin;
-use crate::wire::{CommandBatch, CommandBatchBuilder, DeletedKeys};
+use ringdove_core::shard::event::Origin;
+use ringdove_protocol::wire::{CommandBatch, CommandBatchBuilder, DeletedKeys};
 
 /// The connection ID that marks the commands of a [`Deletion`]. No real connection has it.
 pub(super) const DELETION_CONNECTION: u64 = u64::MAX - 3;

@@ -8,19 +8,19 @@
 //! clients are not affected. Not here: the effect of requests (`shard`).
 
 use bytes::BytesMut;
+use ringdove_core::shard::event::{Event, Origin};
+use ringdove_protocol::key::KeyError;
+use ringdove_protocol::wire::{self, FailureReason, Frame, HEARTBEAT_ID, Request, Response};
 
 use super::connection::{Connection, Role};
 use super::driver::Driver;
 use super::in_flight::{InFlight, MAX_CLIENT_WAITS};
-use crate::key::KeyError;
 use crate::server::auth::access::audit;
 use crate::server::queues::inbox::{Completion, DrainGuard, frame_of};
 use crate::server::queues::local_client::LOCAL_CONNECTION;
 use crate::server::requests::feeds::FEED_CONNECTION;
 use crate::server::requests::gathers::GATHER_CONNECTION;
 use crate::server::requests::validation::{Destination, validate};
-use crate::shard::event::{Event, Origin};
-use crate::wire::{self, FailureReason, Frame, HEARTBEAT_ID, Request, Response};
 
 /// A decoder's error may quote megabytes of a frame. It is cut to this length to fit into a reply.
 const PROBLEM_CHARS_MAX: usize = 1_024;

@@ -8,18 +8,18 @@ use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 
 use mio::net::TcpStream;
+use ringdove_core::resp::{Chunks, Session, Settings};
+use ringdove_io::security::{DetachedStream, Received, SecretId, Tls, receive, send};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{self, Content, Frame, WireError};
 use rustix::net::sockopt;
 
 use super::in_flight::{InFlightRequests, Pressure};
 use super::redis_client::RedisClient;
-use crate::resp::{Chunks, Session, Settings};
-use crate::ring::MemberNumber;
-use crate::security::{DetachedStream, Received, SecretId, Tls, receive, send};
 use crate::server::auth::access::Access;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::metrics::counters::Counters;
 use crate::server::queues::inbox::{LaneGuard, NewClient, NewLane};
-use crate::wire::{self, Content, Frame, WireError};
 
 /// The size of the driver's read buffer. Frames up to this size are parsed in place.
 pub(in crate::server) const BUFFER_BYTES: usize = 256 * 1024;

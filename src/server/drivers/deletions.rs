@@ -6,16 +6,17 @@
 //! Invariant: the answer names each key on which the request may have had an effect. The client sends
 //! a request of its own for any other key, which gives the reason if that fails too.
 
-use super::batches::{DELETION_CONNECTION, Deletion, Sender};
-use super::driver::Driver;
-use crate::key::{Key, is_serial_bucket};
-use crate::resp::put_batched_delete;
-use crate::ring::{BucketPolicy, Token};
-use crate::server::queues::inbox::frame_of;
-use crate::shard::event::Origin;
-use crate::wire::{
+use ringdove_core::resp::put_batched_delete;
+use ringdove_core::shard::event::Origin;
+use ringdove_protocol::key::{Key, is_serial_bucket};
+use ringdove_protocol::ring::{BucketPolicy, Token};
+use ringdove_protocol::wire::{
     BatchTerms, BatchedReply, ClusterAnswer, DeleteKeys, DeletedKeys, KeyAccess, Response,
 };
+
+use super::batches::{DELETION_CONNECTION, Deletion, Sender};
+use super::driver::Driver;
+use crate::server::queues::inbox::frame_of;
 
 /// The number of a command is the ID of its deletion, followed by this many bits for its key's index.
 const INDEX_BITS: u32 = u16::BITS;

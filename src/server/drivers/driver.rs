@@ -26,6 +26,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mio::{Events, Poll, Token, Waker};
+use ringdove_core::resp::{self, Switches, Topology};
+use ringdove_core::shard::event::{Effect, Event, Now};
+use ringdove_core::shard::{Shard, ShardConfig};
+use ringdove_core::storage::{Batch, ReadJob, Store};
+use ringdove_protocol::wire::Response;
 
 use super::batches::Batches;
 use super::connection::{BUFFER_BYTES, Connection};
@@ -34,7 +39,6 @@ use super::log_appender::LogAppender;
 use super::reported_events::ReportedEvents;
 use super::sockets::Sockets;
 use super::turn::Turn;
-use crate::resp::{self, Switches, Topology};
 use crate::server::data::journal_file;
 use crate::server::data::pool::Pool;
 use crate::server::data::upkeep_file::UpkeepFile;
@@ -48,10 +52,6 @@ use crate::server::requests::activity_gathers::ActivityGathers;
 use crate::server::requests::feeds::FeedGathers;
 use crate::server::requests::gathers::Gathers;
 use crate::server::state::driver_context::DriverContext;
-use crate::shard::event::{Effect, Event, Now};
-use crate::shard::{Shard, ShardConfig};
-use crate::storage::{Batch, ReadJob, Store};
-use crate::wire::Response;
 
 /// How many times as long as for its sockets a round may take for its inbox.
 const INBOX_TIME_FACTOR: u32 = 4;

@@ -6,19 +6,21 @@
 //! qualify (`shard`).
 
 use bytes::Bytes;
+use ringdove_core::shard::event::{Effect, Event, Origin};
+use ringdove_core::shard::{Sender, To};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{
+    self, Content, Frame, Header, HeaderSpec, LaneCheck, Request, RequestOutcome,
+};
 
 use super::connection::{Connection, Role};
 use super::driver::Driver;
 use super::in_flight::InFlight;
-use crate::ring::MemberNumber;
 use crate::server::actor_gc::retirement_notices;
 use crate::server::network::lanes::Direction;
 use crate::server::queues::inbox::Completion;
 use crate::server::queues::local_client::LOCAL_CONNECTION;
 use crate::server::requests::gathers::GATHER_CONNECTION;
-use crate::shard::event::{Effect, Event, Origin};
-use crate::shard::{Sender, To};
-use crate::wire::{self, Content, Frame, Header, HeaderSpec, LaneCheck, Request, RequestOutcome};
 
 impl Driver {
     /// Tries to handle a complete frame on the fast path, and returns whether it did. Its replies

@@ -3,11 +3,11 @@
 //! Not here: the effect of a frame (`clients.rs`, `members.rs`).
 
 use bytes::{Bytes, BytesMut};
+use ringdove_protocol::wire;
 
 use super::connection::{Filled, Role};
 use super::driver::Driver;
 use super::turn::Turn;
-use crate::wire;
 
 /// The most reads of one connection in one round, so that other connections get their turn.
 pub(in crate::server) const MAX_READS_PER_ROUND: usize = 4;

@@ -6,12 +6,13 @@
 
 use std::time::Duration;
 
+use ringdove_core::shard::event::{Event, Gathered, Origin};
+use ringdove_core::storage::free_bytes;
+use ringdove_protocol::wire::{FailureReason, LogStats, Request, Response};
+
 use super::driver::Driver;
 use crate::server::queues::inbox::{Completion, Mailbox, frame_of};
 use crate::server::requests::gathers::{GATHER_CONNECTION, NextStep, NodeSums, Parts};
-use crate::shard::event::{Event, Gathered, Origin};
-use crate::storage::free_bytes;
-use crate::wire::{FailureReason, LogStats, Request, Response};
 
 /// The deadline of a question. Shards answer sooner even when other members do not, so only a stuck
 /// node reaches it.

@@ -5,10 +5,10 @@ use std::collections::hash_map::Entry;
 use std::time::Duration;
 
 use foldhash::HashMap;
+use ringdove_protocol::wire::{ClientFront, MetricLabel};
 
 use crate::server::metrics::slow_log::Answered;
 use crate::server::queues::inbox::Permit;
-use crate::wire::{ClientFront, MetricLabel};
 
 /// The most requests that one client may have in flight. At this limit the node stops reading from
 /// it.

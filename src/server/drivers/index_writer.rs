@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, unbounded};
+use ringdove_core::storage::{IndexJob, IndexJobResult, Store};
+use ringdove_protocol::ring::{Feature, View};
 
-use crate::ring::{Feature, View};
 use crate::server::data::pool::Pool;
 use crate::server::state::driver_context::DriverContext;
-use crate::storage::{IndexJob, IndexJobResult, Store};
 
 /// One thread writes a cut while the other merges runs.
 const THREADS: usize = 2;

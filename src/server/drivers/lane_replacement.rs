@@ -6,12 +6,13 @@
 //! Invariant: no frame is lost or overtaken, or else both connections are closed, as for any broken
 //! lane. Not here: when the new connection is opened (`cluster/dial.rs`).
 
+use ringdove_core::shard::event::Event;
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::wire::LaneEnd;
+
 use super::connection::{Lane, LaneState};
 use super::driver::Driver;
-use crate::ring::Slot;
 use crate::server::queues::inbox::NewLane;
-use crate::shard::event::Event;
-use crate::wire::LaneEnd;
 
 impl Driver {
     pub(super) fn lane_at(&mut self, at: usize) -> Option<&mut Lane> {

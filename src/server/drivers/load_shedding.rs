@@ -6,9 +6,10 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::wire::{self, HeaderSpec, RequestOutcome};
+
 use super::connection::Role;
 use super::driver::Driver;
-use crate::wire::{self, HeaderSpec, RequestOutcome};
 
 impl Driver {
     /// Sheds the reads and writes at the start of a client's bytes, unless there is room for the

@@ -14,16 +14,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ringdove_core::shard::Shard;
+use ringdove_core::shard::event::Event;
+use ringdove_core::storage::{Batch, LogEnd, SegmentJobResult};
+use ringdove_protocol::wire::gossip::DiskState;
+
 use super::append_deferral::AppendDeferral;
 use crate::server::data::segment_worker::SegmentWorker;
 use crate::server::data::syncer::{Observers, SyncMode, Syncer};
 use crate::server::data::watchdog::DiskOperation;
 use crate::server::queues::inbox::Completion;
 use crate::server::state::driver_context::DriverContext;
-use crate::shard::Shard;
-use crate::shard::event::Event;
-use crate::storage::{Batch, LogEnd, SegmentJobResult};
-use crate::wire::gossip::DiskState;
 
 /// The pause before an append that found no space is retried.
 const APPEND_RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -3,21 +3,21 @@
 //! Invariant: a lane delivers every frame except bulk frames, or it is closed. If another frame is
 //! lost, because too many bytes wait or a link is cut, the lane is closed and the shard is told.
 //!
-//! Bulk frames ([`LaneSpec::is_bulk`](crate::wire::LaneSpec::is_bulk)) may fill half of a lane. The
+//! Bulk frames ([`LaneSpec::is_bulk`](ringdove_protocol::wire::LaneSpec::is_bulk)) may fill half of a lane. The
 //! excess is dropped and the lane stays open, because one step of a shard may send more bulk than
 //! any lane holds. Not here: which lanes are open (`network/lanes.rs`).
 
 use std::time::Duration;
 
 use bytes::BytesMut;
+use ringdove_core::shard::event::Event;
+use ringdove_protocol::ring::{MemberNumber, Slot, Token, View};
+use ringdove_protocol::wire::{Frame, LaneCheck, LaneEnd, Payload, Traffic};
 
 use super::connection::{Connection, LaneState, Role};
 use super::driver::Driver;
-use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::server::network::lanes::{Direction, lane_count};
 use crate::server::queues::inbox::NewLane;
-use crate::shard::event::Event;
-use crate::wire::{Frame, LaneCheck, LaneEnd, Payload, Traffic};
 
 /// The least time between two checks of one connection with large packets.
 const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(4);

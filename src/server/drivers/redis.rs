@@ -12,6 +12,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ringdove_core::resp::{
+    Arguments, Change, ClientRecord, Login, NodeStats, Observer, Parsed, ProtocolError, Request,
+    Settings,
+};
+use ringdove_core::shard::event::Origin;
+use ringdove_io::security::TokenError;
+use ringdove_protocol::wire::{FailureReason, Response, SideEffect};
+
 use super::connection::Connection;
 use super::driver::Driver;
 use super::frames::MAX_READS_PER_ROUND;
@@ -19,11 +27,6 @@ use super::in_flight::InFlight;
 use super::redis_broker::broker;
 use super::redis_client::ReadAhead;
 use super::turn::Turn;
-use crate::resp::{
-    Arguments, Change, ClientRecord, Login, NodeStats, Observer, Parsed, ProtocolError, Request,
-    Settings,
-};
-use crate::security::TokenError;
 use crate::server::auth::access::{Access, audit};
 use crate::server::metrics::counters::Counters;
 use crate::server::metrics::memory;
@@ -31,8 +34,6 @@ use crate::server::network::listen::canonical;
 use crate::server::queues::inbox::NewClient;
 use crate::server::requests::validation::validate;
 use crate::server::state::driver_context::DriverContext;
-use crate::shard::event::Origin;
-use crate::wire::{FailureReason, Response, SideEffect};
 
 /// The capacity for requests that an idle client keeps allocated.
 const IDLE_QUEUE_CAPACITY: usize = 4;

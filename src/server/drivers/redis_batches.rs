@@ -6,14 +6,17 @@
 //! Invariant: a command is checked against its client's token before it enters a batch. Not here: which
 //! commands qualify (`resp`), and what a shard does with them (`shard`).
 
+use ringdove_core::resp::Batchable;
+use ringdove_core::shard::event::{BatchOrigin, Event};
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::{
+    BatchedReply, MetricLabel, ReplyBatch, RequestOutcome, RequiredRole,
+};
+
 use super::batches::{Batches, DELETION_CONNECTION, OpenBatch, Sender, SentBatch};
 use super::connection::{Connection, Role};
 use super::driver::Driver;
-use crate::resp::Batchable;
-use crate::ring::Token;
 use crate::server::queues::inbox::Completion;
-use crate::shard::event::{BatchOrigin, Event};
-use crate::wire::{BatchedReply, MetricLabel, ReplyBatch, RequestOutcome, RequiredRole};
 
 impl Driver {
     /// Moves the commands at the front of a client's input into the batches, as long as they qualify.

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
-use crate::resp::{Broker, ClientRecord, CommandCounts, SlowEntry};
+use ringdove_core::resp::{Broker, ClientRecord, CommandCounts, SlowEntry};
+use ringdove_protocol::wire::{Denial, Publish, RequiredRole, Scope};
+
 use crate::server::auth::access::Access;
 use crate::server::metrics::activity::DriverActivity;
 use crate::server::queues::inbox::{Completion, Mailbox};
 use crate::server::state::driver_context::DriverContext;
-use crate::wire::{Denial, Publish, RequiredRole, Scope};
 
 #[derive(Debug)]
 struct ClientBroker {

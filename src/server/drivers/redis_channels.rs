@@ -8,12 +8,13 @@
 //! Invariant: all messages of one driver take the same lane to a member, and the same queue from
 //! there, so they keep their order. Nothing here steps the shard. Not here: the commands (`resp`).
 
+use ringdove_protocol::ring::{Feature, MemberNumber};
+use ringdove_protocol::wire::{Notification, Payload, Publish};
+
 use super::driver::Driver;
-use crate::ring::{Feature, MemberNumber};
 use crate::server::network::listen::canonical;
 use crate::server::queues::inbox::Completion;
 use crate::server::queues::subscribers::{Match, Subscriber, Subscribers};
-use crate::wire::{Notification, Payload, Publish};
 
 /// A subscriber is disconnected when a message finds this many bytes unsent.
 const UNREAD_BYTES_MAX: usize = 32 << 20;

@@ -13,8 +13,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use ringdove_core::resp::{Arguments, Parsed, Parser, ProtocolError, Request, Session};
+
 use super::in_flight::{InFlightRequests, Pressure};
-use crate::resp::{Arguments, Parsed, Parser, ProtocolError, Request, Session};
 
 /// The node reads ahead once a client has read no reply for this long. A client that reads while it
 /// sends gets backpressure instead, so its pipeline may have any length.

@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
+use ringdove_core::resp::Topology;
+
 use super::connection::Role;
 use super::driver::Driver;
-use crate::resp::Topology;
 
 impl Driver {
     /// Passes a new topology to all Redis clients, and its events to those that have subscribed.

@@ -4,10 +4,11 @@
 //! Invariant: a member gets each new script on an open lane, or with all others when its lane opens.
 //! Not here: the cache (`resp`), and `SCRIPT LOAD`, which waits for the members (`activity.rs`).
 
+use ringdove_protocol::ring::{Feature, MemberNumber, Ring};
+use ringdove_protocol::wire::{ActivityMessage, SharedScripts};
+
 use super::connection::{Connection, Role};
 use super::driver::Driver;
-use crate::ring::{Feature, MemberNumber, Ring};
-use crate::wire::{ActivityMessage, SharedScripts};
 
 /// No question has this ID, so the answers to a message with it are dropped.
 const UNAWAITED: u64 = 0;

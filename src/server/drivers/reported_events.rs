@@ -5,7 +5,7 @@
 
 use std::collections::HashSet;
 
-use crate::wire::Publish;
+use ringdove_protocol::wire::Publish;
 
 /// A driver remembers at least this many of the events that several nodes may report.
 const REMEMBERED_EVENTS: usize = 1 << 16;

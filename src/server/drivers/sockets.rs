@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mio::{Interest, Poll, Token};
+use ringdove_protocol::timeouts::TimeoutFactor;
 
 use super::connection::Connection;
 use super::in_flight::Pressure;
@@ -20,7 +21,6 @@ use super::shared_messages::SharedMessages;
 use super::slab::Slab;
 use crate::server::metrics::counters::Counters;
 use crate::server::network::listen::canonical;
-use crate::timeouts::TimeoutFactor;
 
 /// How long the other end of a closing connection has to read the reason.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -8,15 +8,16 @@
 
 use std::sync::Arc;
 
+use ringdove_core::shard::event::{Event, FeedPart, Origin};
+use ringdove_core::shard::merge_changes;
+use ringdove_protocol::wire::{
+    ChangeQuery, ClusterAnswer, ClusterRequest, FailureReason, Frame, Request, Response,
+};
+
 use super::connection::Role;
 use super::driver::Driver;
 use crate::server::queues::inbox::{Completion, frame_of};
 use crate::server::requests::feeds::{FEED_CONNECTION, FeedGather};
-use crate::shard::event::{Event, FeedPart, Origin};
-use crate::shard::merge_changes;
-use crate::wire::{
-    ChangeQuery, ClusterAnswer, ClusterRequest, FailureReason, Frame, Request, Response,
-};
 
 /// The query of a request for changes.
 fn query_of(request: &Request) -> Option<&ChangeQuery> {

@@ -4,6 +4,8 @@
 //! rights (`auth::access`).
 
 use hyper::HeaderMap;
+use ringdove_io::security::{Buckets, Role, number_text};
+use ringdove_protocol::wire::Denial;
 use serde::Serialize;
 
 use super::ask::RequestContext;
@@ -11,9 +13,7 @@ use crate::http::headers::bearer;
 use crate::http::problem::Problem;
 use crate::http::{FullResponse, json};
 use crate::render::{json_line, words};
-use crate::security::{Buckets, Role, number_text};
 use crate::server::auth::access::Access;
-use crate::wire::Denial;
 
 /// A client's rights. It has none if `role` is null, and then `problem` says why.
 #[derive(Default, Serialize)]

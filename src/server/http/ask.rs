@@ -6,24 +6,25 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ringdove_io::rt;
+use ringdove_io::security::TokenError;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Feature;
+use ringdove_protocol::wire::{
+    Activity, ActivityQuery, Answer, ClientFront, ClusterAnswer, ClusterRequest, FailureReason,
+    MetricLabel, Options, PlacementInfo, Question, Request, RequestOutcome, Response, SideEffect,
+};
+
 use super::connection::Connection;
 use super::timeouts::Timeouts;
 use crate::http::problem::Problem;
 use crate::http::ring_changes;
 use crate::http::typed::errors::{is_list, wrong_type};
 use crate::http::writes;
-use crate::key::Key;
-use crate::ring::Feature;
-use crate::rt;
-use crate::security::TokenError;
 use crate::server::auth::access::{Access, NEEDS_TLS, audit};
 use crate::server::metrics::slow_log::Answered;
 use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
-use crate::wire::{
-    Activity, ActivityQuery, Answer, ClientFront, ClusterAnswer, ClusterRequest, FailureReason,
-    MetricLabel, Options, PlacementInfo, Question, Request, RequestOutcome, Response, SideEffect,
-};
 
 /// The node, and the rights of the client that sent a request.
 #[derive(Clone)]

@@ -18,6 +18,9 @@ use hyper::Response;
 use hyper::body::{Frame, Incoming};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use hyper::http::request::Parts;
+use ringdove_io::rt;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{self, MetricLabel, Request, RequestOutcome};
 
 use super::ask::{Deadline, RequestContext};
 use super::body::{Content, Upload, counted};
@@ -27,11 +30,8 @@ use crate::http::headers::check_type;
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::writes::BatchTtl;
-use crate::key::Key;
-use crate::rt;
 use crate::server::queues::local_client::{LocalClient, PendingReply, Stopped};
 use crate::server::state::http_state::Reservation;
-use crate::wire::{self, MetricLabel, Request, RequestOutcome};
 
 /// The content types of newline-delimited JSON.
 const CONTENT_TYPES: [&str; 2] = ["application/x-ndjson", "application/jsonl"];

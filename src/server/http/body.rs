@@ -12,11 +12,11 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
+use ringdove_io::rt;
 
 use crate::http::FullResponse;
 use crate::http::content::{check_trailers, waits_for_continue};
 use crate::http::problem::Problem;
-use crate::rt;
 use crate::server::state::http_state::{BodyBudget, Reservation};
 
 /// How much of a refused request's body is read, and for how long, to keep its connection open.

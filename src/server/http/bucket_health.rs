@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use crate::ring::{BucketPolicy, Unserved, View};
+use ringdove_protocol::ring::{BucketPolicy, Unserved, View};
 
 /// Checks the policy of one bucket, or all policies. Where none is set, the defaults are checked.
 pub(super) fn check(view: &View, bucket: Option<&str>, shows_names: bool) -> Result<(), String> {

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::rt::TcpStream;
+use ringdove_io::rt::TcpStream;
 
 /// A client's connection, beside the handle through which hyper serves it.
 pub(super) struct Connection {

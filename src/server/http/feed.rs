@@ -13,6 +13,11 @@ use hyper::body::Frame;
 use hyper::header::{CONNECTION, HeaderValue, VARY};
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
+use ringdove_io::rt;
+use ringdove_protocol::key::DEFAULT_BUCKET;
+use ringdove_protocol::wire::{
+    self, ChangePage, ChangeQuery, ClusterAnswer, ClusterRequest, Request,
+};
 
 use super::ask::{RequestContext, ask};
 use super::body::{self, Content, counted};
@@ -21,9 +26,6 @@ use crate::http::feed::{self, EVENT_STREAM, Events};
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::{negotiation, respond};
-use crate::key::DEFAULT_BUCKET;
-use crate::rt;
-use crate::wire::{self, ChangePage, ChangeQuery, ClusterAnswer, ClusterRequest, Request};
 
 /// The longest silence of a stream. Proxies commonly close a connection that is idle for a minute.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);

@@ -9,19 +9,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_lite::future::zip;
 use hyper::Request;
+use ringdove_io::dial::DialDeadline;
+use ringdove_io::rt;
+use ringdove_io::security::Credentials;
+use ringdove_protocol::ring::Member;
+use ringdove_protocol::wire::MetricLabel;
 use serde::{Deserialize, Serialize};
 
 use super::health::shard_gauges;
 use super::metrics::{SHARD_TIMEOUT, measure_disk, timings_by_front};
-use crate::dial::DialDeadline;
-use crate::ring::Member;
-use crate::rt;
-use crate::security::Credentials;
 use crate::server::metrics::timings::{BUCKET_BOUNDS, Sums};
 use crate::server::network::http_client::ResponseLimits;
 use crate::server::queues::inbox::{Mailbox, ShardStats};
 use crate::server::state::context::NodeContext;
-use crate::wire::MetricLabel;
 
 /// How long another member has to accept a connection and to answer.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,6 +8,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
+use ringdove_io::rt;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::gossip::DiskState;
+use ringdove_protocol::wire::{Answer, ClusterRequest, Question, Request, Status};
 
 use super::ask::{RequestContext, placement, question};
 use super::bucket_health;
@@ -15,17 +19,13 @@ use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::route::Health;
 use crate::http::{FullResponse, respond, text};
-use crate::key::Key;
 use crate::render::paint::Paint;
 use crate::render::{StatusDetails, status_text};
-use crate::rt;
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::network::http_client::CLUSTER_HEADER;
 use crate::server::queues::inbox::Completion;
 use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
-use crate::wire::gossip::DiskState;
-use crate::wire::{Answer, ClusterRequest, Question, Request, Status};
 
 /// How long the threads of this node have to answer.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

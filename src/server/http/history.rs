@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use hyper::Method;
+use ringdove_io::rt;
+use ringdove_protocol::wire::{
+    ClusterAnswer, ClusterRequest, CommandError, CommandResult, HistoryError, HistoryResult,
+    Request, Response,
+};
 
 use super::ask::{RequestContext, ask};
 use crate::http::history::{HistoryRequest, Times, not_served, outcome_unknown};
 use crate::http::problem::Problem;
-use crate::rt;
-use crate::wire::{
-    ClusterAnswer, ClusterRequest, CommandError, CommandResult, HistoryError, HistoryResult,
-    Request, Response,
-};
 
 /// How often a request waits for the clocks. Another replica may answer each time.
 const WAITS_MAX: u32 = 4;

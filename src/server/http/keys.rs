@@ -10,12 +10,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use ringdove_protocol::wire::{
+    ClusterAnswer, KeyBounds, KeyQuery, Request, Response, TypedKeyPage,
+};
 use serde::Serialize;
 
 use super::ask::{RequestContext, ask};
 use crate::http::problem::Problem;
 use crate::http::reads;
-use crate::wire::{ClusterAnswer, KeyBounds, KeyQuery, Request, Response, TypedKeyPage};
 
 /// After this time the keys found so far are returned.
 const LIST_TIME_BUDGET: Duration = Duration::from_secs(1);

@@ -2,12 +2,13 @@
 //!
 //! Not here: tracking the requests in flight, and their replies (`queues/local_client.rs`).
 
+use ringdove_core::shard::event::Origin;
+use ringdove_protocol::wire::{FailureReason, Request, Response};
+
 use crate::server::queues::inbox::Completion;
 use crate::server::queues::local_client::{LOCAL_CONNECTION, LocalClient, PendingReply, Stopped};
 use crate::server::requests::validation::{Destination, validate};
 use crate::server::state::context::NodeContext;
-use crate::shard::event::Origin;
-use crate::wire::{FailureReason, Request, Response};
 
 impl LocalClient {
     /// Sends a request, and waits for the reply.

@@ -4,12 +4,13 @@
 
 use std::time::{Duration, Instant};
 
+use ringdove_io::rt;
+use ringdove_protocol::wire::{Request, Response, Watched};
+
 use super::ask::RequestContext;
 use super::waiting::{EARLY_ANSWER_PAUSE, Interruption, Waiter};
 use crate::http::long_poll::LongPoll;
 use crate::http::problem::Problem;
-use crate::rt;
-use crate::wire::{Request, Response, Watched};
 
 /// Waits until the key has changed, or for `wait_ms`.
 pub(super) async fn wait(

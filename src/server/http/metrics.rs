@@ -7,13 +7,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_lite::future::zip;
+use ringdove_core::control::Severity;
+use ringdove_core::storage::{free_bytes, key_file_bytes};
+use ringdove_io::rt;
+use ringdove_protocol::wire::gossip::DiskState;
+use ringdove_protocol::wire::{
+    Answer, Finding, HintStats, LogStats, MemberInfo, MetricLabel, Question, RecoveryState,
+    RequestOutcome, Response, Status,
+};
 
 use super::health::shard_gauges;
-use crate::control::Severity;
 use crate::http::exposition::{CONTENT_TYPE, Labels, Page};
 use crate::http::problem::Problem;
 use crate::http::{FullResponse, respond};
-use crate::rt;
 use crate::server::cluster::redis_notices;
 use crate::server::metrics::counters::Metrics;
 use crate::server::metrics::gauges::ShardGauges;
@@ -21,12 +27,6 @@ use crate::server::metrics::timings::{BUCKET_BOUNDS, Sums, Timings};
 use crate::server::queues::inbox::{Mailbox, Permit, ShardStats};
 use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
-use crate::storage::{free_bytes, key_file_bytes};
-use crate::wire::gossip::DiskState;
-use crate::wire::{
-    Answer, Finding, HintStats, LogStats, MemberInfo, MetricLabel, Question, RecoveryState,
-    RequestOutcome, Response, Status,
-};
 
 /// A shard that takes longer to answer counts as stalled. This is less than the probes allow, so
 /// that a stall shows in the metrics before it makes `/health/live` fail.
@@ -481,7 +481,7 @@ mod tests {
     use super::*;
 
     fn shard(disk: DiskState) -> Option<ShardGauges> {
-        let shard = crate::shard::Metrics { fast: 5, ..Default::default() };
+        let shard = ringdove_core::shard::Metrics { fast: 5, ..Default::default() };
         let index = Default::default();
         Some(ShardGauges {
             shard,

@@ -60,13 +60,13 @@ use std::time::Duration;
 use futures_lite::{AsyncReadExt, FutureExt};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
+use ringdove_io::rt::{self, TcpStream};
+use ringdove_io::security::Stream;
 use smol_hyper::rt::{FuturesIo, SmolTimer};
 
 use self::ask::RequestContext;
 use self::connection::Connection;
 use self::timeouts::Timeouts;
-use crate::rt::{self, TcpStream};
-use crate::security::Stream;
 use crate::server::auth::access::Access;
 use crate::server::queues::inbox::Permit;
 use crate::server::state::context::NodeContext;

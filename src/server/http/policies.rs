@@ -1,11 +1,12 @@
 //! Lists and changes bucket policies for HTTP clients.
 
+use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::wire::{Answer, ClusterRequest, Request, Response};
+
 use super::ask::{RequestContext, ask};
 use crate::http::problem::Problem;
 use crate::http::{FullResponse, json, policies, ring_changes};
 use crate::render;
-use crate::ring::steps::SettingChange;
-use crate::wire::{Answer, ClusterRequest, Request, Response};
 
 /// The policies that this node knows.
 pub(super) async fn list(context: &RequestContext) -> Result<FullResponse, Problem> {

@@ -8,6 +8,10 @@ use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONNECTION, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response};
+use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
+use ringdove_protocol::wire::{
+    self, Answer, ClusterAnswer, ClusterRequest, CommandResult, Denial, Question,
+};
 
 use super::ask::{RequestContext, ask, placement, question};
 use super::body::{self, Content, Upload};
@@ -29,12 +33,10 @@ use crate::http::{
     self, FullResponse, conditional, console, content, guard, json, leases, negotiation, openapi,
     renewals, ring_changes,
 };
-use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::render::{self, StatusDetails, Volume};
 use crate::server::auth::access::{Access, NEEDS_TLS};
 use crate::server::state::context::NodeContext;
 use crate::server::state::http_state::Reservation;
-use crate::wire::{self, Answer, ClusterAnswer, ClusterRequest, CommandResult, Denial, Question};
 
 /// The most bytes of a plan or change of the ring.
 const MAX_CHANGES_BYTES: usize = 1 << 20;

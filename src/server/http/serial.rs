@@ -2,9 +2,10 @@
 //!
 //! Invariant: an operation is sent once, also if its outcome is unknown.
 
+use ringdove_protocol::wire::{CommandResult, Operation, Request, Response, SideEffect};
+
 use super::ask::{RequestContext, ask};
 use crate::http::problem::Problem;
-use crate::wire::{CommandResult, Operation, Request, Response, SideEffect};
 
 /// Returns the results of an operation. `unknown` makes the error for a write whose outcome is
 /// unknown, from the reason.

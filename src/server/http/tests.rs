@@ -8,17 +8,17 @@ use std::net::TcpStream;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use ringdove_io::rt;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Question, Request};
 use tempfile::TempDir;
 
 use super::serve_within;
 use super::timeouts::Timeouts;
 use crate::http::query::Query;
 use crate::http::writes;
-use crate::key::Key;
-use crate::rt;
 use crate::server::auth::access::Access;
 use crate::server::{Links, Node, NodeConfig};
-use crate::wire::{Question, Request};
 
 const SHORT: Duration = Duration::from_millis(20);
 const PAUSE: Duration = Duration::from_millis(200);

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::shard::ShardConfig;
-use crate::timeouts::TimeoutFactor;
-use crate::wire::Request;
+use ringdove_core::shard::ShardConfig;
+use ringdove_protocol::timeouts::TimeoutFactor;
+use ringdove_protocol::wire::Request;
 
 /// The timeouts of a connection. They are not settings: only tests use others than the default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

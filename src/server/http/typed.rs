@@ -2,6 +2,9 @@
 //!
 //! Invariant: commands that write are sent once.
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Explanation, HistoryResult, Request, Response, Results};
+
 use super::ask::{RequestContext, ask};
 use super::history;
 use crate::http::FullResponse;
@@ -9,9 +12,7 @@ use crate::http::history::HistoryRequest;
 use crate::http::problem::Problem;
 use crate::http::typed::errors::outcome_unknown;
 use crate::http::typed::{TypedRequest, answers, explain};
-use crate::key::Key;
 use crate::render::explain_json;
-use crate::wire::{Explanation, HistoryResult, Request, Response, Results};
 
 /// Answers a request.
 pub(super) async fn answer(

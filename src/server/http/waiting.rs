@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use futures_lite::FutureExt;
 use hyper::StatusCode;
+use ringdove_io::rt;
+use ringdove_protocol::wire::{Denial, Request, Response};
 
 use super::ask::{RequestContext, ask_with_wait};
 use crate::http::problem::Problem;
-use crate::rt;
 use crate::server::queues::inbox::Permit;
-use crate::wire::{Denial, Request, Response};
 
 /// The pause after a node has ended a wait early without any news, so that asking again cannot
 /// become a busy loop.

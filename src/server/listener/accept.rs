@@ -10,11 +10,11 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use futures_lite::FutureExt;
+use ringdove_io::rt::{self, TcpListener, TcpStream};
+use ringdove_io::security::is_wrong_secret;
 
 use super::admit::Caller;
 use super::handshakes::{HandshakePermit, Handshakes};
-use crate::rt::{self, TcpListener, TcpStream};
-use crate::security::is_wrong_secret;
 use crate::server::auth::access::Access;
 use crate::server::metrics::descriptors::{ConnectionLimits, raise_limit};
 use crate::server::network::fronts::{self, Front};

@@ -13,17 +13,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
+use ringdove_io::rt;
+use ringdove_io::security::Stream;
+use ringdove_protocol::wire::{Denial, Greeting, Hello, Kind, Purpose, Refusal, Refused, Welcome};
 
 use super::handshakes::HandshakePermit;
-use crate::rt;
-use crate::security::Stream;
 use crate::server::auth::access::{Access, NEEDS_TLS};
 use crate::server::network::fronts::Front;
 use crate::server::network::greet;
 use crate::server::network::lanes::lane_number;
 use crate::server::queues::inbox::{Completion, NewClient, NewLane, Permit};
 use crate::server::state::context::NodeContext;
-use crate::wire::{Denial, Greeting, Hello, Kind, Purpose, Refusal, Refused, Welcome};
 
 /// The error messages for protocols that are turned off.
 const HTTP_CLOSED: &str =

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use ringdove_core::resp::{ClientRecord, CommandCounts};
+
 use super::hot_keys::HotKeys;
 use super::slow_log::SlowLog;
-use crate::resp::{ClientRecord, CommandCounts};
 
 #[derive(Debug, Default)]
 pub(in crate::server) struct DriverActivity {

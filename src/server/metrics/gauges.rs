@@ -4,10 +4,10 @@
 //! Not here: the counts that are published in every round (`inbox::ShardStats`), which must be very
 //! cheap.
 
-use crate::shard::Metrics;
-use crate::storage::IndexStats;
-use crate::wire::RecoveryState;
-use crate::wire::gossip::DiskState;
+use ringdove_core::shard::Metrics;
+use ringdove_core::storage::IndexStats;
+use ringdove_protocol::wire::RecoveryState;
+use ringdove_protocol::wire::gossip::DiskState;
 
 /// The gauges of one shard.
 #[derive(Debug, Clone)]

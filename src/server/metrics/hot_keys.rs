@@ -9,9 +9,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::key::Key;
-use crate::wire::{HotKey, TOP_MAX};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{HotKey, TOP_MAX};
 
 const SAMPLES_PER_SECOND: u64 = 100;
 /// Counts are kept for this period and the one before.
@@ -143,8 +142,9 @@ impl HotKeys {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::wire::Activity;
+
     use super::*;
-    use crate::wire::Activity;
 
     /// Every fifth request is for one key, and all others for keys of their own.
     fn load(sampler: &mut Sampler, keys: &mut HotKeys, seconds: std::ops::Range<u64>) -> u64 {

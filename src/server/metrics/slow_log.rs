@@ -10,10 +10,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::key::Key;
-use crate::resp::SlowEntry;
-use crate::wire::{ClientFront, MetricLabel, SLOW_MICROS, SlowRequest, TOP_MAX};
+use ringdove_core::resp::SlowEntry;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{ClientFront, MetricLabel, SLOW_MICROS, SlowRequest, TOP_MAX};
 
 const KEPT: Duration = Duration::from_secs(15 * 60);
 

@@ -5,8 +5,9 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::wire::{MetricLabel, RequestOutcome};
+
 use super::counters::Counter;
-use crate::wire::{MetricLabel, RequestOutcome};
 
 /// The upper bounds of the histogram buckets, in seconds. One more bucket holds all slower
 /// requests.

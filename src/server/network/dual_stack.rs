@@ -16,11 +16,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_lite::FutureExt;
-
-use crate::control::unusable;
-use crate::ring::NodeId;
-use crate::rt;
-use crate::wire::datagram::Hello;
+use ringdove_core::control::unusable;
+use ringdove_io::rt;
+use ringdove_protocol::ring::NodeId;
+use ringdove_protocol::wire::datagram::Hello;
 
 /// How long the advertised address is tried alone.
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -144,8 +143,9 @@ impl SecondAddresses {
 mod tests {
     use std::io::ErrorKind;
 
+    use ringdove_protocol::wire::datagram::FounderInfo;
+
     use super::*;
-    use crate::wire::datagram::FounderInfo;
 
     fn addr(ip: &str) -> SocketAddr {
         SocketAddr::new(ip.parse().unwrap(), 7400)

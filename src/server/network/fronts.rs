@@ -16,7 +16,7 @@
 use std::io;
 use std::time::Duration;
 
-use crate::rt::{self, TcpStream};
+use ringdove_io::rt::{self, TcpStream};
 
 /// The number of bytes that identify most callers.
 const SNIFF_BYTES: usize = 4;
@@ -129,8 +129,9 @@ fn likely_front(first: &[u8]) -> Option<Front> {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::wire::{Greeting, Hello, Purpose};
+
     use super::*;
-    use crate::wire::{Greeting, Hello, Purpose};
 
     #[test]
     fn first_bytes_tell_the_fronts_apart() {

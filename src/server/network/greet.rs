@@ -8,9 +8,8 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use futures_lite::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-
-use crate::security::Stream;
-use crate::wire::{self, Greeting, HEADER_BYTES, Header};
+use ringdove_io::security::Stream;
+use ringdove_protocol::wire::{self, Greeting, HEADER_BYTES, Header};
 
 /// The maximum size of a greeting.
 const GREETING_BYTES_MAX: usize = 4096;

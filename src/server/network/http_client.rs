@@ -15,13 +15,13 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Request, Response, StatusCode};
+use ringdove_io::dial::{DialDeadline, DialError, DialStep};
+use ringdove_io::rt;
+use ringdove_io::security::Credentials;
+use ringdove_protocol::ring::ClusterId;
 use smol_hyper::rt::FuturesIo;
 
-use crate::dial::{DialDeadline, DialError, DialStep};
 use crate::http::FullResponse;
-use crate::ring::ClusterId;
-use crate::rt;
-use crate::security::Credentials;
 
 /// How long an idle connection is used again. A node closes it after 60 s, and a request that is
 /// sent at that moment would have an unknown outcome.

@@ -11,8 +11,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::ring::{Liveness, MemberNumber, Slot, View};
+
 use super::links::Links;
-use crate::ring::{Liveness, MemberNumber, Slot, View};
 
 /// The number of lanes between two nodes with these numbers of shards.
 pub(in crate::server) fn lane_count(ours: u16, theirs: u16) -> u16 {

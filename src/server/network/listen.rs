@@ -4,10 +4,9 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 
+use ringdove_io::rt;
 use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, SocketType, sockopt};
-
-use crate::rt;
 
 /// The number of tries to find a port that is free for both TCP and UDP, when any port will do.
 const PORT_TRIES: usize = 32;

@@ -12,8 +12,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use async_channel::{Receiver, Sender, bounded};
-
-use crate::rt;
+use ringdove_io::rt;
 
 /// The open connections of a node that async tasks serve.
 #[derive(Debug)]

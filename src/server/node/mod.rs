@@ -22,6 +22,10 @@ use std::time::{Duration, Instant};
 
 use futures_lite::FutureExt;
 use rand::RngExt;
+use ringdove_core::control::{Control, ControlConfig};
+use ringdove_io::rt;
+use ringdove_protocol::ring::NodeId;
+use ringdove_protocol::wire::HintStats;
 
 use super::auth::access::AUDIT_TARGET;
 use super::auth::secrets::NodeSecrets;
@@ -46,10 +50,6 @@ use super::queues::control_mailbox::control_channel;
 use super::queues::inbox::Completion;
 use super::state::clock::Clock;
 use super::state::context::{Identity, NodeContext, StartupGate};
-use crate::control::{Control, ControlConfig};
-use crate::ring::NodeId;
-use crate::rt;
-use crate::wire::HintStats;
 #[cfg(feature = "cli")]
 pub(crate) use own_status::OwnStatus;
 use peers::Peers;

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ringdove_protocol::wire::{Answer, Question, Response, Status};
+
 use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
-use crate::wire::{Answer, Question, Response, Status};
 
 /// Asks a node of this process for its status.
 pub(crate) struct OwnStatus(pub(super) Arc<NodeContext>);

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
+use ringdove_core::control::{ControlConfig, ControlState, Predecessor, RollCall};
+use ringdove_io::rt;
 
-use crate::control::{ControlConfig, ControlState, Predecessor, RollCall};
-use crate::rt;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::cluster::datagrams::Datagrams;
 use crate::server::network::listen::canonical;

@@ -11,14 +11,15 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ringdove_core::control::{ControlState, Notice, OtherReplicas, Severity};
+use ringdove_core::storage::{Options, RealDisk, SalvageReport, StoreError, lacks_room, salvage};
+use ringdove_io::rt;
+use ringdove_protocol::shell;
+
 use super::peers::Peers;
-use crate::control::{ControlState, Notice, OtherReplicas, Severity};
-use crate::rt;
 use crate::server::data::config::StartError;
 use crate::server::data::data_directory::DataDirectory;
 use crate::server::notices::Notices;
-use crate::shell;
-use crate::storage::{Options, RealDisk, SalvageReport, StoreError, lacks_room, salvage};
 
 /// How long a start waits for the other replicas, unless its options say otherwise.
 pub(super) const REPLICA_WAIT: Duration = Duration::from_secs(3);

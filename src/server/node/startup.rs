@@ -8,10 +8,13 @@ use std::time::Instant;
 
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
+use ringdove_core::control::{ControlState, Predecessor, RollCall};
+use ringdove_core::storage::{
+    DirectoryError, IndexOptions, LogEnd, Options, RealDisk, RestoreFile, Store, StoreError,
+};
 
 use super::peers::Peers;
 use super::salvage::{REPLICA_WAIT, SalvageDecision, await_replicas, salvage_shard};
-use crate::control::{ControlState, Predecessor, RollCall};
 use crate::server::actor_gc::fence_retired_actors;
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::data::data_directory::{DataDirectory, LastState};
@@ -22,9 +25,6 @@ use crate::server::metrics::counters::Counters;
 use crate::server::metrics::descriptors::{log_files, raise_limit};
 use crate::server::metrics::memory;
 use crate::server::queues::inbox::{Inbox, Mailbox, inbox};
-use crate::storage::{
-    DirectoryError, IndexOptions, LogEnd, Options, RealDisk, RestoreFile, Store, StoreError,
-};
 
 /// A driver and its shard, before its thread runs.
 pub(super) struct PreparedDriver {

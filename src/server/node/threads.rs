@@ -5,14 +5,14 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use rand::RngExt;
+use ringdove_core::shard::ShardConfig;
+use ringdove_core::storage::RestoreFile;
 
 use super::startup::{PreparedDriver, key_memory};
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::drivers::driver::Driver;
 use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::DriverContext;
-use crate::shard::ShardConfig;
-use crate::storage::RestoreFile;
 
 /// Reports a failure when it is dropped, unless it was disarmed. That also covers a panic.
 pub(super) struct ThreadGuard {
@@ -58,10 +58,10 @@ pub(super) fn spawn_drivers(
     failing: &async_channel::Sender<String>,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
     #[cfg(feature = "lua")]
-    let scripts = Some(Arc::new(crate::resp::Scripts::new(crate::lua::Lua51)));
+    let scripts = Some(Arc::new(ringdove_core::resp::Scripts::new(crate::lua::Lua51)));
     #[cfg(not(feature = "lua"))]
     let scripts = None;
-    let stamps = crate::shard::HybridClock::default();
+    let stamps = ringdove_core::shard::HybridClock::default();
     let start = |(number, one): (usize, PreparedDriver)| {
         let number = number as u16;
         let driver_context = DriverContext {

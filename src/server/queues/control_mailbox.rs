@@ -6,15 +6,16 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use crate::causality::Actor;
-use crate::ring::steps::{Report, Verdict};
-use crate::ring::{MemberNumber, NodeId};
-use crate::security::Stream;
+use ringdove_core::shard::event::Origin;
+use ringdove_io::security::Stream;
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::ring::steps::{Report, Verdict};
+use ringdove_protocol::ring::{MemberNumber, NodeId};
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::gossip::{DiskState, StallCause};
+use ringdove_protocol::wire::{Question, RecoveryState};
+
 use crate::server::requests::validation::ControlRequest;
-use crate::shard::event::Origin;
-use crate::wire::control::ControlMessage;
-use crate::wire::gossip::{DiskState, StallCause};
-use crate::wire::{Question, RecoveryState};
 
 /// The most questions that may be queued.
 const MAX_QUEUED_QUESTIONS: usize = 1024;

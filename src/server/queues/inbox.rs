@@ -20,12 +20,18 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crossbeam_channel::{Receiver, Sender};
+use ringdove_core::resp::Topology;
+use ringdove_core::shard::event::{BatchOrigin, FeedPart, Gathered, Origin};
+use ringdove_core::storage::{Batch, ReadTicket, SegmentJobResult};
+use ringdove_io::security::{DetachedStream, Stream};
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::ring::{Epoch, MemberNumber, Token, View};
+use ringdove_protocol::wire::{
+    ActivityQuery, CommandBatch, Frame, HintStats, KeyCacheInfo, LogStats, Publish, ReplyBatch,
+    Request, Response,
+};
 
 use super::subscribers::Subscribers;
-use crate::causality::Actor;
-use crate::resp::Topology;
-use crate::ring::{Epoch, MemberNumber, Token, View};
-use crate::security::{DetachedStream, Stream};
 use crate::server::auth::access::Access;
 use crate::server::metrics::activity::DriverActivity;
 use crate::server::metrics::counters::Counters;
@@ -33,12 +39,6 @@ use crate::server::metrics::counters::Counters;
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::timings::Timings;
 use crate::server::requests::gathers::Parts;
-use crate::shard::event::{BatchOrigin, FeedPart, Gathered, Origin};
-use crate::storage::{Batch, ReadTicket, SegmentJobResult};
-use crate::wire::{
-    ActivityQuery, CommandBatch, Frame, HintStats, KeyCacheInfo, LogStats, Publish, ReplyBatch,
-    Request, Response,
-};
 
 /// The most requests from other drivers that may be queued for this one.
 const MAX_QUEUED_REQUESTS: usize = 8 * 1024;
@@ -94,7 +94,7 @@ pub(in crate::server) enum Completion {
     /// The nodes to name to Redis clients have changed.
     Topology(Option<Arc<Topology>>),
     /// The lane of this key to this member must be checked.
-    CheckLane(MemberNumber, crate::wire::LaneCheck),
+    CheckLane(MemberNumber, ringdove_protocol::wire::LaneCheck),
     /// A message for this driver's subscribers.
     Publish(Box<Publish>),
     /// The active secrets have changed.
@@ -192,7 +192,7 @@ pub(in crate::server) struct ShardStats {
     /// The number of bytes that the shard has copied from other members.
     pub(in crate::server) copied: u64,
     pub(in crate::server) log: LogStats,
-    /// See [`Shard::delayed`](crate::shard::Shard::delayed).
+    /// See [`Shard::delayed`](ringdove_core::shard::Shard::delayed).
     pub(in crate::server) delayed: std::time::Duration,
     /// The number of keys with a value.
     pub(in crate::server) keys: u64,
@@ -204,7 +204,7 @@ pub(in crate::server) struct ShardStats {
     /// The size of the versions.
     pub(in crate::server) history_bytes: u64,
     pub(in crate::server) expired_keys: u64,
-    pub(in crate::server) footprint: crate::storage::Footprint,
+    pub(in crate::server) footprint: ringdove_core::storage::Footprint,
 }
 
 #[derive(Debug)]
@@ -391,9 +391,10 @@ pub(in crate::server) fn frame_of<M>(request: u64, message: M) -> Frame<M> {
 mod tests {
     use std::collections::BTreeMap;
 
+    use ringdove_protocol::ring::Ring;
+    use ringdove_protocol::testing::rings::{member, ring_of};
+
     use super::*;
-    use crate::ring::Ring;
-    use crate::rings::{member, ring_of};
 
     fn view(epoch: u32) -> View {
         let ring = Arc::new(Ring { epoch: Epoch(epoch), ..ring_of([member(1)]) });
@@ -414,7 +415,7 @@ mod tests {
         let (_poll, waker) = crate::server::drivers::driver::poll().expect("a poll");
         let (mailbox, mut inbox) = inbox(waker, Arc::default());
         let origin = Origin { driver: 0, connection: 0, request: 0 };
-        let question = Request::Question(crate::wire::Question::Status);
+        let question = Request::Question(ringdove_protocol::wire::Question::Status);
         mailbox.complete(Completion::Synced(Batch(1)));
         assert!(matches!(inbox.next(), Some(InboxItem::Completion(Completion::Synced(_)))));
         // The driver is still reading when a view is published and a client is admitted.

@@ -10,9 +10,10 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use ringdove_core::shard::event::Origin;
+use ringdove_protocol::wire::{Frame, Request, Response};
+
 use super::inbox::{Completion, Mailbox};
-use crate::shard::event::Origin;
-use crate::wire::{Frame, Request, Response};
 
 /// The connection ID that marks in-process requests. No real connection has it.
 pub(in crate::server) const LOCAL_CONNECTION: u64 = u64::MAX - 1;

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
+use ringdove_core::resp::{ChannelIndex, SubscriptionChanges};
+use ringdove_protocol::ring::Policies;
+use ringdove_protocol::wire::{Publish, RequiredRole, Scope, WantedSubscriptions};
 
-use crate::resp::{ChannelIndex, SubscriptionChanges};
-use crate::ring::Policies;
 use crate::server::auth::access::Access;
-use crate::wire::{Publish, RequiredRole, Scope, WantedSubscriptions};
 
 /// Further messages for a driver are dropped while this many bytes of them wait in its inbox.
 const QUEUED_BYTES_MAX: usize = 32 << 20;
@@ -163,9 +163,10 @@ fn queued_size(publish: &Publish) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_core::resp::{Chunks, Session, Settings};
+    use ringdove_io::security::{Grant, Role, SecretId};
+
     use super::*;
-    use crate::resp::{Chunks, Session, Settings};
-    use crate::security::{Grant, Role, SecretId};
 
     fn publish(message: Vec<u8>) -> Publish {
         let (bucket, channel) = ("default".to_owned(), "news".into());

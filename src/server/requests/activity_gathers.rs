@@ -5,9 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::ring::{MemberNumber, Slot};
-use crate::shard::event::Origin;
-use crate::wire::Activity;
+use ringdove_core::shard::event::Origin;
+use ringdove_protocol::ring::{MemberNumber, Slot};
+use ringdove_protocol::wire::Activity;
 
 /// The most queries that wait for a ring. Their senders give up after a second.
 const EARLY_MAX: usize = 256;

@@ -4,8 +4,8 @@
 
 use std::collections::HashMap;
 
-use crate::shard::event::{FeedPart, Origin};
-use crate::wire::{ChangeQuery, FailureReason};
+use ringdove_core::shard::event::{FeedPart, Origin};
+use ringdove_protocol::wire::{ChangeQuery, FailureReason};
 
 /// The connection ID that marks the parts of a page of changes. No real connection has it.
 pub(in crate::server) const FEED_CONNECTION: u64 = u64::MAX - 2;

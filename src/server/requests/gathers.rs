@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::ring::{MemberNumber, Ring};
-use crate::shard::event::{Gathered, Origin};
-use crate::shard::{merge_pages, merge_sorted_pages};
-use crate::wire::{
+use ringdove_core::shard::event::{Gathered, Origin};
+use ringdove_core::shard::{merge_pages, merge_sorted_pages};
+use ringdove_protocol::ring::{MemberNumber, Ring};
+use ringdove_protocol::wire::{
     Answer, ClusterAnswer, FailureReason, Finding, HintStats, LogStats, Question, RecoveryState,
     Response, SiblingInfo, SiblingList, Status, TypedKeyPage,
 };

@@ -3,13 +3,14 @@
 //! Invariant: no field that a client could get wrong is trusted. The slot and the ring token are
 //! computed from the key, and only a node may mark a request as forwarded.
 
-use super::gathers::{PageForm, Parts};
-use crate::key::{Key, KeyError};
-use crate::ring::{Epoch, Token};
-use crate::wire::{
+use ringdove_protocol::key::{Key, KeyError};
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{
     ActivityQuery, ClusterRequest, DeleteKeys, Frame, Get, Operation, Put, Question, Read, Request,
     Write, legacy,
 };
+
+use super::gathers::{PageForm, Parts};
 
 /// A valid request, classified by its destination.
 pub(in crate::server) enum Destination {

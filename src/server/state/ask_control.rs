@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_core::shard::event::Origin;
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{FailureReason, Question, RecoveryState, Response};
+
 use super::context::NodeContext;
-use crate::ring::MemberNumber;
 use crate::server::queues::local_client::{LOCAL_CONNECTION, LocalClient, Stopped};
-use crate::shard::event::Origin;
-use crate::wire::{FailureReason, Question, RecoveryState, Response};
 
 impl LocalClient {
     /// Asks only the control machine, which answers from its own state. A status from it lacks the

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use crate::control::CLOCK_TOLERANCE_MS;
-use crate::rt;
-use crate::shard::event::Now;
+use ringdove_core::control::CLOCK_TOLERANCE_MS;
+use ringdove_core::shard::event::Now;
+use ringdove_io::rt;
 
 /// The origin before the members' time is known.
 const UNKNOWN: i64 = i64::MIN;
@@ -85,9 +85,9 @@ impl Clock {
 #[cfg(test)]
 mod tests {
     use futures_lite::future::poll_once;
+    use ringdove_io::rt::block_on;
 
     use super::*;
-    use crate::rt::block_on;
 
     #[test]
     fn a_system_clock_that_is_far_from_the_agreed_time_is_ignored() {

@@ -11,9 +11,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use ringdove_io::rt;
+use ringdove_protocol::ring::{NodeId, Ring, View};
+use ringdove_protocol::timeouts::TimeoutFactor;
+use ringdove_protocol::wire::{Caller, Hello, Host, Purpose, Refused, Welcome};
+
 use super::clock::Clock;
-use crate::ring::{NodeId, Ring, View};
-use crate::rt;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::data::watchdog::Progress;
 use crate::server::network::dual_stack::SecondAddresses;
@@ -24,8 +27,6 @@ use crate::server::notices::Notices;
 use crate::server::queues::control_mailbox::ControlMailbox;
 use crate::server::queues::inbox::Mailbox;
 use crate::server::queues::local_client::LocalClient;
-use crate::timeouts::TimeoutFactor;
-use crate::wire::{Caller, Hello, Host, Purpose, Refused, Welcome};
 
 /// The state that all parts of one node share.
 #[derive(Debug)]

@@ -5,8 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
+use ringdove_core::resp::Scripts;
+use ringdove_core::storage::RestoreFile;
+use ringdove_protocol::timeouts::TimeoutFactor;
+
 use super::clock::Clock;
-use crate::resp::Scripts;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::data::syncer::SyncMode;
 use crate::server::data::watchdog::Progress;
@@ -15,8 +18,6 @@ use crate::server::network::links::Links;
 use crate::server::queues::control_mailbox::ControlMailbox;
 use crate::server::queues::inbox::Mailbox;
 use crate::server::queues::local_client::LocalClient;
-use crate::storage::RestoreFile;
-use crate::timeouts::TimeoutFactor;
 
 /// A driver's handles to the rest of its node.
 #[derive(Debug, Clone)]
@@ -30,7 +31,7 @@ pub(in crate::server) struct DriverContext {
     /// The in-process requests in flight.
     pub(in crate::server) local_client: Arc<LocalClient>,
     /// The clock from which the writes of all shards get their stamps.
-    pub(in crate::server) stamps: crate::shard::HybridClock,
+    pub(in crate::server) stamps: ringdove_core::shard::HybridClock,
     /// The node's secrets.
     pub(in crate::server) secrets: Arc<NodeSecrets>,
     /// The simulated network links between the nodes of this process.

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use ringdove::causality::Actor;
-use ringdove::control::{Ask, Event};
-use ringdove::ring::Ring;
-use ringdove::ring::steps::Verdict;
-use ringdove::wire::ProposedChange;
+use ringdove_core::control::{Ask, Event};
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::ring::Ring;
+use ringdove_protocol::ring::steps::Verdict;
+use ringdove_protocol::wire::ProposedChange;
 
 use super::net::{Net, seconds};
 
@@ -242,8 +242,8 @@ fn an_actor_id_that_was_in_use_is_retired_once_its_member_says_so() {
 
 #[test]
 fn non_members_cannot_retire_actor_ids() {
-    use ringdove::ring::NodeId;
-    use ringdove::wire::control::ControlMessage;
+    use ringdove_protocol::ring::NodeId;
+    use ringdove_protocol::wire::control::ControlMessage;
     let mut net = members(506, 3);
     let (some, other) = (actor_of(&net, 1, 10), actor_of(&net, 1, 11));
     let mut shards = Shards { hints: BTreeSet::from([(2, some)]), ..Shards::default() };

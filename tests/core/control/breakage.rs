@@ -1,10 +1,10 @@
 //! What a change breaks: `plan` warns of it before, and `doctor` reports it once it holds.
 
-use ringdove::control::Ask;
-use ringdove::ring::steps::SettingChange;
-use ringdove::ring::{BucketPolicy, Level, SLOTS};
-use ringdove::wire::gossip::DiskSpace;
-use ringdove::wire::{ChangeSet, ProposedChange};
+use ringdove_core::control::Ask;
+use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::ring::{BucketPolicy, Level, SLOTS};
+use ringdove_protocol::wire::gossip::DiskSpace;
+use ringdove_protocol::wire::{ChangeSet, ProposedChange};
 
 use super::changes::{ask, change, five, held, leave, number, ring, settle, some_report};
 use super::net::{Net, finding};

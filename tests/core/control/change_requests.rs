@@ -1,11 +1,11 @@
 //! Answers to requests for ring changes while the leader dies, or nothing can be decided.
 
-use crate::histories::seeds_below;
 use rand::RngExt;
-use ringdove::control::{Ask, Event, Outcome};
-use ringdove::ring::Epoch;
-use ringdove::ring::steps::SettingChange;
-use ringdove::wire::ProposedChange;
+use ringdove_core::control::{Ask, Event, Outcome};
+use ringdove_protocol::ring::Epoch;
+use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::testing::histories::seeds_below;
+use ringdove_protocol::wire::ProposedChange;
 
 use super::changes::{change, five, leave, ring, shards_report};
 use super::net::{Net, seconds};
@@ -37,7 +37,7 @@ fn a_change_asked_for_right_after_the_leader_died_is_decided() {
 #[test]
 fn a_change_is_not_refused_that_the_leader_had_decided_when_it_died() {
     let mut decided = 0;
-    for seed in crate::histories::some_of(0..60) {
+    for seed in ringdove_protocol::testing::histories::some_of(0..60) {
         let mut net = five(200 + seed);
         net.run(2.0);
         let leads = leading(&net);
@@ -65,13 +65,16 @@ fn a_change_is_not_refused_that_the_leader_had_decided_when_it_died() {
             }
         }
     }
-    assert!(decided > 10 || !crate::histories::all(), "{decided} were decided");
+    assert!(
+        decided > 10 || !ringdove_protocol::testing::histories::all(),
+        "{decided} were decided"
+    );
 }
 
 /// The leader dies at any moment of the change, and in half of the cases comes back.
 #[test]
 fn a_policy_whose_leader_dies_is_decided_and_is_on_a_majority() {
-    for seed in crate::histories::some_of(0..60) {
+    for seed in ringdove_protocol::testing::histories::some_of(0..60) {
         let mut net = five(300 + seed);
         net.run(2.0);
         let leads = leading(&net);

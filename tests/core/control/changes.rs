@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use rand::RngExt;
-use ringdove::control::{Ask, Event, Outcome};
-use ringdove::ring::steps::{Report, Stage};
-use ringdove::ring::{Epoch, Feature, MemberNumber, Partition, Ring};
-use ringdove::wire::{ChangeOutcome, Finding, ProposedChange};
+use ringdove_core::control::{Ask, Event, Outcome};
+use ringdove_protocol::ring::steps::{Report, Stage};
+use ringdove_protocol::ring::{Epoch, Feature, MemberNumber, Partition, Ring};
+use ringdove_protocol::wire::{ChangeOutcome, Finding, ProposedChange};
 
 use super::net::{Net, seconds};
 
@@ -581,7 +581,7 @@ fn no_node_spins_while_members_come_and_go() {
     let mut left = 0;
     for seed in 0..2 {
         let mut net = five(50 + seed);
-        for round in 0..if crate::histories::all() { 60 } else { 5 } {
+        for round in 0..if ringdove_protocol::testing::histories::all() { 60 } else { 5 } {
             let moment = net.rng.0.random_range(0.0..2.0);
             net.run(moment);
             shards_report(&mut net);
@@ -604,12 +604,12 @@ fn no_node_spins_while_members_come_and_go() {
         let ring = ring(&net, 0);
         left += usize::from(ring.highest) - ring.members.len();
     }
-    assert!(left > 1 || !crate::histories::all(), "{left} have left");
+    assert!(left > 1 || !ringdove_protocol::testing::histories::all(), "{left} have left");
 }
 
 #[test]
 fn a_change_is_called_decided_when_a_majority_has_it() {
-    for seed in crate::histories::some_of(80..90) {
+    for seed in ringdove_protocol::testing::histories::some_of(80..90) {
         let mut net = five(seed);
         let asked = seed as usize % 5;
         let before = ring(&net, asked).epoch;

@@ -1,9 +1,9 @@
 //! Changes of the replication factor and of zones: their plans, progress, problems and recovery.
 
-use ringdove::control::{Ask, Event, Outcome};
-use ringdove::ring::steps::Stage;
-use ringdove::ring::{Copies, Partition, Ring, SLOTS};
-use ringdove::wire::{ChangeOutcome, ChangePlan, ChangeSet, ProposedChange};
+use ringdove_core::control::{Ask, Event, Outcome};
+use ringdove_protocol::ring::steps::Stage;
+use ringdove_protocol::ring::{Copies, Partition, Ring, SLOTS};
+use ringdove_protocol::wire::{ChangeOutcome, ChangePlan, ChangeSet, ProposedChange};
 
 use super::changes::{
     ask, change, five, go_on_until, held, leave, number, rests, ring, some_report,

@@ -12,15 +12,15 @@ use data_encoding::HEXLOWER;
 use proptest::prelude::*;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::causality::Secret;
-use ringdove::control::{Control, ControlConfig, ControlState, Effect, Event, Ignored, Moved};
-use ringdove::ring::{ClusterId, Epoch, MemberNumber, NodeId};
-use ringdove::wire::datagram::{
+use ringdove_core::control::{Control, ControlConfig, ControlState, Effect, Event, Ignored, Moved};
+use ringdove_protocol::causality::Secret;
+use ringdove_protocol::ring::{ClusterId, Epoch, MemberNumber, NodeId};
+use ringdove_protocol::wire::datagram::{
     ClusterSize, Datagram, Expectation, FounderInfo, FoundingStage, Hello, JoinRefusal,
     MAX_DATAGRAM, MAX_IDS, MAX_NAME, MAX_SEEDS_SHOWN, MAX_SHARDS, NodeHistory, Sighting,
     SoughtMember,
 };
-use ringdove::wire::gossip::{
+use ringdove_protocol::wire::gossip::{
     BUCKETS, BucketHashes, Claim, ContactInfo, Digest, Digests, DiskState, FactVersion, Gossip,
     GossipHeader, Heartbeat, IndirectProbe, MAX_ACCUSERS, MAX_NOTICE_CODE, MAX_NOTICES,
     MemberDetails, MemberState, News, Protocols, Pull, heartbeat_bytes, take_fitting,
@@ -372,8 +372,8 @@ fn the_largest_datagrams_fit() {
         protocols,
         redis_off: true,
         keys_full: true,
-        stall: Some(ringdove::wire::gossip::StallCause::Shard),
-        space: Some(ringdove::wire::gossip::DiskSpace { used_kib: big, room_kib: big }),
+        stall: Some(ringdove_protocol::wire::gossip::StallCause::Shard),
+        space: Some(ringdove_protocol::wire::gossip::DiskSpace { used_kib: big, room_kib: big }),
         disk_was_slow: true,
         expiry_backlog_s: u32::MAX,
         cut_off_from: Some(of),

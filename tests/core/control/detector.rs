@@ -1,12 +1,12 @@
 //! How soon members detect a failure, and how often wrongly.
 
 use rand::RngExt;
-use ringdove::wire::gossip::{Claim, MemberState};
+use ringdove_protocol::testing::histories;
+use ringdove_protocol::testing::histories::seeds_below;
+use ringdove_protocol::wire::gossip::{Claim, MemberState};
 
 use super::gossip::{all_up, claims, missed, number, running_views, tell};
 use super::net::{Net, seconds};
-use crate::histories;
-use crate::histories::seeds_below;
 
 #[test]
 fn a_dead_replica_is_avoided_within_seconds_and_all_agree_soon() {

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rand::RngExt;
+use ringdove_protocol::testing::histories;
 
 use super::net::{Conditions, Net, STEP, addr, seconds};
-use crate::histories;
 
 #[test]
 fn nodes_with_one_seed_list_found_one_cluster() {

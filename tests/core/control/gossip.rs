@@ -4,18 +4,18 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use rand::RngExt;
-use ringdove::control::Event;
-use ringdove::ring::{Epoch, MemberNumber};
-use ringdove::wire::datagram::Datagram;
-use ringdove::wire::gossip::{
+use ringdove_core::control::Event;
+use ringdove_protocol::ring::{Epoch, MemberNumber};
+use ringdove_protocol::testing::histories;
+use ringdove_protocol::testing::histories::seeds_below;
+use ringdove_protocol::wire::datagram::Datagram;
+use ringdove_protocol::wire::gossip::{
     BUCKETS, BucketHashes, Claim, ContactInfo, Digest, Digests, DiskState, FactVersion, Gossip,
     GossipHeader, Heartbeat, IndirectProbe, MemberDetails, MemberState, News, Protocols, Pull,
     take_fitting,
 };
 
 use super::net::{Net, addr, seconds};
-use crate::histories;
-use crate::histories::seeds_below;
 
 pub fn all_up(net: &Net) -> bool {
     let running: BTreeSet<MemberNumber> = running(net).map(number).collect();
@@ -74,7 +74,7 @@ pub fn downs(net: &Net, place: usize) -> usize {
 
 #[test]
 fn every_member_learns_everything_and_then_gossip_is_quiet() {
-    let many = if crate::histories::all() { 100 } else { 30 };
+    let many = if ringdove_protocol::testing::histories::all() { 100 } else { 30 };
     for count in [2, 3, 7, 10, many] {
         let mut net = Net::members(count as u64, count, count);
         assert!(net.run_slices(5.0, all_up), "{count} members");
@@ -280,7 +280,7 @@ fn addr_chaos() {
         assert!(net.run_slices(8.0, all_up), "seed {seed}");
         for place in 0..count {
             let lines = net.machine(place).members();
-            let right = |(at, line): (usize, &ringdove::wire::MemberInfo)| {
+            let right = |(at, line): (usize, &ringdove_protocol::wire::MemberInfo)| {
                 line.addr == net.nodes[at].addr.to_string()
             };
             assert!(lines.iter().enumerate().all(right), "seed {seed}: {lines:?}");

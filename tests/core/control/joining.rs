@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use rand::RngExt;
-use ringdove::control::Event;
-use ringdove::control::register::{highest, successor};
-use ringdove::ring::{Epoch, Member, Ring};
-use ringdove::wire::control::ControlMessage;
+use ringdove_core::control::Event;
+use ringdove_core::control::register::{highest, successor};
+use ringdove_protocol::ring::{Epoch, Member, Ring};
+use ringdove_protocol::testing::histories;
+use ringdove_protocol::wire::control::ControlMessage;
 
 use super::changes::{change, leave, rests, ring, settle, shards_report, some_report};
 use super::net::{Conditions, Net, STEP, addr, seconds};
-use crate::histories;
 
 /// Whether all of these nodes have one ring, with so many members.
 fn agree(net: &Net, places: &[usize], members: usize) -> bool {

@@ -3,17 +3,17 @@
 use std::collections::BTreeSet;
 
 use rand::RngExt;
-use ringdove::control::{Effect, Event, Ignored};
-use ringdove::ring::{Change, MemberNumber, NodeId};
-use ringdove::wire::ProposedChange;
-use ringdove::wire::datagram::Datagram;
-use ringdove::wire::gossip::{Claim, DiskState, GossipHeader, Heartbeat, MemberState};
+use ringdove_core::control::{Effect, Event, Ignored};
+use ringdove_protocol::ring::{Change, MemberNumber, NodeId};
+use ringdove_protocol::testing::histories;
+use ringdove_protocol::testing::histories::seeds_below;
+use ringdove_protocol::wire::ProposedChange;
+use ringdove_protocol::wire::datagram::Datagram;
+use ringdove_protocol::wire::gossip::{Claim, DiskState, GossipHeader, Heartbeat, MemberState};
 
 use super::changes::{change, settle};
 use super::gossip::{all_up, claims, missed, number, tell};
 use super::net::{Net, addr, seconds};
-use crate::histories;
-use crate::histories::seeds_below;
 
 #[test]
 fn a_restart_finds_its_place_again() {
@@ -298,7 +298,7 @@ fn another_clusters_heartbeats_change_nothing() {
         &net.nodes[1].said[heard..]
     );
     let after = net.machine(1).members();
-    let names = |lines: &[ringdove::wire::MemberInfo]| -> Vec<(String, String)> {
+    let names = |lines: &[ringdove_protocol::wire::MemberInfo]| -> Vec<(String, String)> {
         lines.iter().map(|line| (line.id.clone(), line.addr.clone())).collect()
     };
     assert_eq!(names(&before), names(&after));

@@ -50,8 +50,6 @@ mod datagrams;
 mod detector;
 mod founding;
 mod gossip;
-#[path = "../../../src/core/histories.rs"]
-mod histories;
 mod joining;
 mod liveness;
 #[path = "../../../tools/sim/src/machines/mod.rs"]

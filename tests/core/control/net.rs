@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
-use ringdove::causality::Secret;
-use ringdove::control::{Control, ControlState, Event};
-use ringdove::ring::{
+use ringdove_core::control::{Control, ControlState, Event};
+use ringdove_protocol::causality::Secret;
+use ringdove_protocol::ring::{
     ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Ring, Settings, Slot, View, found,
 };
-use ringdove::wire::control::ControlMessage;
-use ringdove::wire::datagram::{Datagram, Hello};
-use ringdove::wire::gossip::{GossipHeader, Heartbeat, Protocols};
-use ringdove::wire::{Finding, split_raw};
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::datagram::{Datagram, Hello};
+use ringdove_protocol::wire::gossip::{GossipHeader, Heartbeat, Protocols};
+use ringdove_protocol::wire::{Finding, split_raw};
 use siphasher::sip::SipHasher24;
 
 use crate::machines::{Ids, Machines, Observer, new_state};

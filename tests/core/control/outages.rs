@@ -1,9 +1,9 @@
 //! Ring changes while members are down: steps that can go on do, and the others are reported.
 
-use ringdove::control::Event;
-use ringdove::ring::steps::{Report, Stage};
-use ringdove::ring::{MemberNumber, Partition, Ring};
-use ringdove::wire::ProposedChange;
+use ringdove_core::control::Event;
+use ringdove_protocol::ring::steps::{Report, Stage};
+use ringdove_protocol::ring::{MemberNumber, Partition, Ring};
+use ringdove_protocol::wire::ProposedChange;
 
 use super::changes::{
     change, five, go_on_until, held, leave, number, rests, ring, settle, shards_report, some_report,

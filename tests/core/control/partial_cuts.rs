@@ -2,11 +2,11 @@
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::control::Event;
-use ringdove::wire::control::ControlMessage;
+use ringdove_core::control::Event;
+use ringdove_protocol::testing::histories::some_of;
+use ringdove_protocol::wire::control::ControlMessage;
 
 use super::changes::{change, five, go_on_until, leave, ring};
-use super::histories::some_of;
 use super::net::{Net, seconds};
 use super::outages::is_done;
 

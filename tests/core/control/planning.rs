@@ -1,7 +1,7 @@
 //! Plans of ring changes, asked of a member.
 
-use ringdove::ring::SLOTS;
-use ringdove::wire::ProposedChange;
+use ringdove_protocol::ring::SLOTS;
+use ringdove_protocol::wire::ProposedChange;
 
 use super::changes::{change, five, rests, ring, settle, shards_report};
 use super::net::{Net, seconds};

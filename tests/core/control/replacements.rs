@@ -1,8 +1,8 @@
 //! Machines that come back empty: whom they replace, what they inherit, and when they are ready.
 
-use ringdove::control::Ask;
-use ringdove::ring::{Member, NodeId};
-use ringdove::wire::ProposedChange;
+use ringdove_core::control::Ask;
+use ringdove_protocol::ring::{Member, NodeId};
+use ringdove_protocol::wire::ProposedChange;
 
 use super::changes::{ask, change, five, leave, ring, settle};
 use super::net::{Net, finding, seconds};

@@ -1,9 +1,9 @@
 //! Nodes that were restored from backups: while no quorum of the others was left, or beside their
 //! predecessors.
 
-use ringdove::control::{Ask, ControlState, Predecessor};
-use ringdove::ring::steps::Stage;
-use ringdove::wire::Proposed;
+use ringdove_core::control::{Ask, ControlState, Predecessor};
+use ringdove_protocol::ring::steps::Stage;
+use ringdove_protocol::wire::Proposed;
 
 use super::changes::{ask, change, go_on_until, rests, some_report};
 use super::net::{Net, addr, finding, seconds};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use ringdove::control::{Control, Dialled, Event};
-use ringdove::wire::datagram::Datagram;
+use ringdove_core::control::{Control, Dialled, Event};
+use ringdove_protocol::wire::datagram::Datagram;
 
 use super::changes::settle;
 use super::net::{Net, addr, finding, seconds};
@@ -177,7 +177,7 @@ fn two_clusters_are_reported_after_hours_with_their_sizes_and_one_way_out() {
     for place in 0..3 {
         net.nodes[place].machine.as_mut().expect("it runs").set_key_count(120);
     }
-    net.run(if crate::histories::all() { 7200.0 } else { 200.0 });
+    net.run(if ringdove_protocol::testing::histories::all() { 7200.0 } else { 200.0 });
     assert_eq!(health(&net, 0), "healthy");
     (0..7).for_each(|place| set_records(&mut net, place, PEERS, &Vec::from_iter((0..7).map(addr))));
     net.run(6.0);

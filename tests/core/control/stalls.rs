@@ -1,9 +1,9 @@
 //! Members that answer heartbeats but cannot do their work are reported, and avoided if they can be.
 
-use crate::histories::seeds_below;
-use ringdove::control::Event;
-use ringdove::ring::MemberNumber;
-use ringdove::wire::gossip::StallCause;
+use ringdove_core::control::Event;
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::testing::histories::seeds_below;
+use ringdove_protocol::wire::gossip::StallCause;
 
 use super::net::{Net, addr, finding, seconds};
 
@@ -77,8 +77,9 @@ fn a_stalled_member_is_named_and_avoided_until_it_has_worked_for_a_while() {
             assert_eq!((found.grade.as_str(), found.members), ("bad", vec!["n2".to_owned()]));
             assert!(!uses(&net, at, 1) && uses(&net, at, 0));
             let (_, roster) = net.machine(at).roster().expect("a member");
-            let is_named =
-                |it: &&_| matches!(it, ringdove::ring::RosterEntry { takes_writes: true, .. });
+            let is_named = |it: &&_| {
+                matches!(it, ringdove_protocol::ring::RosterEntry { takes_writes: true, .. })
+            };
             assert_eq!(roster.members.iter().filter(is_named).count(), count - 1);
         }
         run(&mut net, 8, &Faults::default());

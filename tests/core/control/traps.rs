@@ -7,13 +7,15 @@ use std::time::Duration;
 use proptest::prelude::*;
 use rand::RngExt;
 use rand::seq::SliceRandom;
-use ringdove::control::register::{highest, successor};
-use ringdove::control::{Ask, Event};
-use ringdove::ring::MemberNumber;
-use ringdove::wire::ProposedChange;
-use ringdove::wire::control::ControlMessage;
-use ringdove::wire::datagram::Datagram;
-use ringdove::wire::gossip::{Claim, MemberState, News};
+use ringdove_core::control::register::{highest, successor};
+use ringdove_core::control::{Ask, Event};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::testing::histories;
+use ringdove_protocol::testing::histories::seeds_below;
+use ringdove_protocol::wire::ProposedChange;
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::datagram::Datagram;
+use ringdove_protocol::wire::gossip::{Claim, MemberState, News};
 
 use super::changes::{leave, ring, settle};
 use super::gossip::{
@@ -22,8 +24,6 @@ use super::gossip::{
 };
 use super::net::{Net, seconds};
 use super::outages::finish;
-use crate::histories;
-use crate::histories::seeds_below;
 
 /// Trap 1, ghosts: members that died and were removed come back through peers that lag behind, or
 /// never go.
@@ -350,7 +350,7 @@ fn a_clean_shutdown_is_noticed_at_once() {
 fn knowledge(net: &Net, place: usize) -> Vec<(Option<Claim>, String, String)> {
     let lines = net.machine(place).members();
     let others = lines.iter().filter(|line| line.number > 2);
-    let line = |line: &ringdove::wire::MemberInfo| {
+    let line = |line: &ringdove_protocol::wire::MemberInfo| {
         let claim = net.machine(place).claim(MemberNumber(line.number));
         (claim, line.addr.clone(), line.name.clone())
     };
@@ -358,7 +358,7 @@ fn knowledge(net: &Net, place: usize) -> Vec<(Option<Claim>, String, String)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: if crate::histories::all() { 100 } else { 25 }, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: if ringdove_protocol::testing::histories::all() { 100 } else { 25 }, failure_persistence: None, ..ProptestConfig::default() })]
 
     /// Trap 12, anti-entropy: the state after some updates depends neither on their order nor on
     /// duplicates. Nodes that differ, for whatever reason, become equal by comparing.

@@ -1,12 +1,12 @@
 //! The switch to a newer protocol, in clusters whose nodes run different releases.
 
-use ringdove::control::{ControlState, Ignored};
-use ringdove::ring::{Epoch, Feature};
-use ringdove::wire::PROTOCOL_MAX;
+use ringdove_core::control::{ControlState, Ignored};
+use ringdove_protocol::ring::{Epoch, Feature};
+use ringdove_protocol::testing::histories;
+use ringdove_protocol::wire::PROTOCOL_MAX;
 
 use super::changes::{change, go_on_until, leave, ring};
 use super::net::{Conditions, Net, finding, seconds};
-use crate::histories;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Run {

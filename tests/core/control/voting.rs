@@ -1,8 +1,8 @@
 //! Members that cannot vote, or must not. The others continue without them, and operators are told.
 
-use ringdove::control::{Ask, Event, Outcome};
-use ringdove::ring::{Epoch, Member};
-use ringdove::wire::ProposedChange;
+use ringdove_core::control::{Ask, Event, Outcome};
+use ringdove_protocol::ring::{Epoch, Member};
+use ringdove_protocol::wire::ProposedChange;
 
 use super::changes::{change, five, outcome, ring};
 use super::net::{Net, seconds};

@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, Value};
-use ringdove::key::Key;
-use ringdove::ring::{Slot, Token};
-use ringdove::storage::{
+use ringdove_core::storage::{
     Body, Counters, DiskCall, MemoryDisk, Options, Store, StoreError, ValuePointer, salvage,
 };
-use ringdove::types::{DataType, Subkey};
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::testing::histories;
+use ringdove_protocol::types::{DataType, Subkey};
 
 use crate::golden::fixture;
 use crate::oracle::{Writer, state};
-use crate::{SMALL, histories, make_ahead, open, settle};
+use crate::{SMALL, make_ahead, open, settle};
 
 /// The numbers of a log's segments.
 pub fn segments(disk: &MemoryDisk) -> Vec<u32> {

@@ -12,12 +12,12 @@ use std::collections::VecDeque;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::causality::{Actor, Dot, DotSet};
-use ringdove::ring::Slot;
-use ringdove::storage::{Fault, LogEnd, MemoryDisk, Store, StoreError, SyncJob};
+use ringdove_core::storage::{Fault, LogEnd, MemoryDisk, Store, StoreError, SyncJob};
+use ringdove_protocol::causality::{Actor, Dot, DotSet};
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::testing::histories::{self, some_of, step};
 
 use crate::SMALL;
-use crate::histories::{self, some_of, step};
 use crate::oracle::{Writer, state};
 
 /// How a run ends when the chosen call is reached.

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use ringdove::causality::{Actor, Dot, DotSet};
-use ringdove::ring::Slot;
-use ringdove::storage::{
+use ringdove_core::storage::{
     Disk, FileName, MemoryDisk, Options, ReadResult, Store, StoreError, salvage,
 };
+use ringdove_protocol::causality::{Actor, Dot, DotSet};
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::testing::histories::step;
 
-use crate::histories::step;
 use crate::oracle::{Writer, state};
 use crate::{SMALL, settle};
 

@@ -3,13 +3,16 @@
 use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
-use ringdove::causality::{Actor, Dot, DotSet, Entry, Value};
-use ringdove::key::Key;
-use ringdove::ring::Token;
-use ringdove::storage::{Body, Counters, Disk, IndexOptions, MemoryDisk, Options, RealDisk, Store};
+use ringdove_core::storage::{
+    Body, Counters, Disk, IndexOptions, MemoryDisk, Options, RealDisk, Store,
+};
+use ringdove_protocol::causality::{Actor, Dot, DotSet, Entry, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::testing::histories;
 
 use crate::oracle::{Writer, state};
-use crate::{SMALL, histories, make_ahead, open, settle};
+use crate::{SMALL, make_ahead, open, settle};
 
 /// A copy-on-write file system needs new blocks for overwrites, so when it is full it also refuses
 /// writes to existing segments.
@@ -80,7 +83,7 @@ fn a_segment_that_is_there_is_used_although_making_it_failed() {
         let (mut store, _) = open(&disk);
         let looked = store.segment_job().expect("the free space is looked at first").run();
         store.on_segment(looked);
-        disk.fail_next(ringdove::storage::DiskCall::Make);
+        disk.fail_next(ringdove_core::storage::DiskCall::Make);
         let failed = store.segment_job().expect("a new log wants one").run();
         assert!(failed.result.is_err());
         store.on_segment(failed);

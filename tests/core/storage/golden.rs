@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, Value};
-use ringdove::key::Key;
-use ringdove::ring::{Slot, Token};
-use ringdove::storage::{Body, MemoryDisk, Options, RealDisk, Store, dump};
+use ringdove_core::storage::{Body, MemoryDisk, Options, RealDisk, Store, dump};
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
 use tempfile::TempDir;
 
 use crate::oracle::{State, state};
@@ -147,7 +147,7 @@ fn a_real_directory_is_the_same_after_reopening() {
     let dir = tempfile::tempdir().expect("a directory");
     let key = Key::new("default", b"big").expect("a key");
     let slot = Token::of(&key).slot();
-    let big = value(&vec![7; ringdove::key::VALUE_BYTES_MAX], DotSet::EMPTY);
+    let big = value(&vec![7; ringdove_protocol::key::VALUE_BYTES_MAX], DotSet::EMPTY);
     let mut before = None;
     for actor_nonce in 1..=3 {
         let disk = RealDisk::open(dir.path()).expect("it is not locked");

@@ -1,11 +1,12 @@
 //! The key files of earlier releases: they are not read, nothing is appended to a segment that has
 //! one, and they are removed with their segments.
 
-use ringdove::storage::{Disk, MemoryDisk};
+use ringdove_core::storage::{Disk, MemoryDisk};
+use ringdove_protocol::testing::histories;
 
 use crate::compaction::{compact_as, put};
 use crate::oracle::{Writer, state};
-use crate::{histories, make_ahead, open, settle};
+use crate::{make_ahead, open, settle};
 
 fn files_ending(disk: &MemoryDisk, suffix: &str) -> Vec<String> {
     disk.contents().into_keys().filter(|name| name.ends_with(suffix)).collect()

@@ -6,8 +6,6 @@ mod crash;
 mod damage;
 mod full;
 mod golden;
-#[path = "../../../src/core/histories.rs"]
-mod histories;
 mod keys;
 mod oracle;
 mod renewals;
@@ -17,10 +15,11 @@ mod victims;
 use oracle::{Writer, state};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
-use ringdove::key::Key;
-use ringdove::ring::Slot;
-use ringdove::storage::{Body, MemoryDisk, Options, ReadResult, Store, ValuePointer};
+use ringdove_core::storage::{Body, MemoryDisk, Options, ReadResult, Store, ValuePointer};
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::testing::histories;
 
 const SMALL: Options = Options::with_segments(4096);
 

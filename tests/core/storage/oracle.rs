@@ -6,10 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, RetiredActors, Value};
-use ringdove::key::Key;
-use ringdove::ring::{Slot, Token};
-use ringdove::storage::{Body, HintId, MemoryDisk, ReadResult, Store, StoreError, ValuePointer};
+use ringdove_core::storage::{
+    Body, HintId, MemoryDisk, ReadResult, Store, StoreError, ValuePointer,
+};
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, RetiredActors, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
 
 /// A key's values and residual context.
 type Held = (Vec<(Dot, Value)>, DotSet);

@@ -1,10 +1,10 @@
 //! Renewals in the log: they survive a restart, compaction and salvage, and they decide when a
 //! value expires.
 
-use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Renewal, Renewals};
-use ringdove::key::Key;
-use ringdove::ring::Token;
-use ringdove::storage::{Body, Counters, MemoryDisk, Store, salvage};
+use ringdove_core::storage::{Body, Counters, MemoryDisk, Store, salvage};
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Renewal, Renewals};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
 
 use crate::compaction::{compact_as, pointer, put, put_for, put_sized};
 use crate::golden::{fixture_store, golden};

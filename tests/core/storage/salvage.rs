@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::causality::{Dot, DotSet, Value};
-use ringdove::storage::{IndexOptions, MemoryDisk, Options, SalvageReport, Store, salvage};
+use ringdove_core::storage::{IndexOptions, MemoryDisk, Options, SalvageReport, Store, salvage};
+use ringdove_protocol::causality::{Dot, DotSet, Value};
+use ringdove_protocol::testing::histories::{self, some_of};
 
-use crate::histories::{self, some_of};
 use crate::oracle::{State, Writer, state};
 use crate::{SMALL, settle};
 
-type At = (u16, ringdove::ring::Token, Vec<u8>);
+type At = (u16, ringdove_protocol::ring::Token, Vec<u8>);
 
 /// A log of many batches, with the expected state after each.
 struct Log {

@@ -5,15 +5,16 @@ use std::ops::Range;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
-use ringdove::key::Key;
-use ringdove::ring::{Slot, Token};
-use ringdove::storage::{Body, Counters, MemoryDisk, Options, RangeContext, Store, salvage};
+use ringdove_core::storage::{Body, Counters, MemoryDisk, Options, RangeContext, Store, salvage};
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::testing::histories;
 
 use crate::compaction::{compact_as, pointer, put, put_for, segments};
 use crate::golden::{fixture, golden};
 use crate::oracle::state;
-use crate::{SMALL, histories, make_ahead, open, settle};
+use crate::{SMALL, make_ahead, open, settle};
 
 fn named(key: &str) -> (Slot, Key) {
     let key = Key::new("default", key.as_bytes()).expect("a key");

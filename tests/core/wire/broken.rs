@@ -2,10 +2,10 @@
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
-use ringdove::causality::{Actor, Dot, DotSet, Meta, Value};
-use ringdove::ring::{Epoch, Slot, Token};
-use ringdove::wire::control::ControlMessage;
-use ringdove::wire::{self, PeerMessage, *};
+use ringdove_protocol::causality::{Actor, Dot, DotSet, Meta, Value};
+use ringdove_protocol::ring::{Epoch, Slot, Token};
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::{self, PeerMessage, *};
 
 use super::random::frame;
 use super::samples::sample;

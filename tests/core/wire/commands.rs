@@ -7,12 +7,14 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::strategy::Union;
-use ringdove::causality::{Actor, Delta, Dot, DotSet};
-use ringdove::key::{Key, VALUE_BYTES_MAX};
-use ringdove::ring::MemberNumber;
-use ringdove::types::DataType::{self, Hash, Set, SortedSet};
-use ringdove::types::{Amount, Bound, Content, Decimal, MEMBER_BYTES_MAX, Range, Score, Subkey};
-use ringdove::wire::{
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet};
+use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::types::DataType::{self, Hash, Set, SortedSet};
+use ringdove_protocol::types::{
+    Amount, Bound, Content, Decimal, MEMBER_BYTES_MAX, Range, Score, Subkey,
+};
+use ringdove_protocol::wire::{
     Action, Ballot, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, Conditions, Expiry,
     FailureReason, Get, Increment, Level, Mark, Member, Message, Operation, Payload, Receipt,
     Request, Response, Results, ScoreConditions, SeenRun, WriteBatch,
@@ -350,7 +352,7 @@ fn a_batch_has_deltas_and_only_those_of_its_key() {
 
 #[test]
 fn a_transaction_that_is_too_large_for_a_request_is_not_called_a_value() {
-    use ringdove::wire::{Action, TRANSACTION_MEMBERS_MAX, Transaction, TransactionStep};
+    use ringdove_protocol::wire::{Action, TRANSACTION_MEMBERS_MAX, Transaction, TransactionStep};
 
     let check = |puts: usize| {
         let mut transaction = Transaction::new("serial:bank");

@@ -1,8 +1,10 @@
 //! Which peers are accepted, and how the others are refused.
 
-use ringdove::causality::Secret;
-use ringdove::ring::{ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, found};
-use ringdove::wire::*;
+use ringdove_protocol::causality::Secret;
+use ringdove_protocol::ring::{
+    ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, found,
+};
+use ringdove_protocol::wire::*;
 
 const CLUSTER: ClusterId = ClusterId(0xc1);
 

@@ -12,8 +12,10 @@ mod table;
 mod vectors;
 
 use bytes::{Bytes, BytesMut};
-use ringdove::wire::control::ControlMessage;
-use ringdove::wire::{self, Frame, Greeting, Header, Kind, Payload, Request, Response, WireError};
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::{
+    self, Frame, Greeting, Header, Kind, Payload, Request, Response, WireError,
+};
 
 /// Anything that a frame can carry.
 #[derive(Debug, Clone, PartialEq)]

@@ -2,8 +2,8 @@
 
 use bytes::BytesMut;
 use proptest::prelude::*;
-use ringdove::ring::{Epoch, Token};
-use ringdove::wire::{
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{
     Action, Conditions, Frame, Kind, Level, Operation, PROTOCOL_MIN, PROTOCOL_OPERATIONS, Renew,
     Request, Version, Watch, WireError, encode_for, peek,
 };

@@ -1,9 +1,9 @@
 //! The options of requests: where they travel, and what they need of a node.
 
 use bytes::{Bytes, BytesMut};
-use ringdove::key::Key;
-use ringdove::ring::{Epoch, Feature, Token};
-use ringdove::wire::{
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Feature, Token};
+use ringdove_protocol::wire::{
     Action, FLAG_AVAILABLE, FLAG_FORWARDED, FLAG_LOCAL, Frame, Get, HEADER_BYTES, Level, Operation,
     Options, Renew, Request, encode, encode_for, peek,
 };
@@ -14,7 +14,9 @@ use super::samples::sample;
 /// A forwarded request of each kind that has options.
 fn requests() -> [Request; 3] {
     let (key, level) = (Key::new("default", b"k").expect("a key"), Level::Quorum);
-    let Spoken::Message(put) = sample(ringdove::wire::Kind::Put).spoken else { panic!("a put") };
+    let Spoken::Message(put) = sample(ringdove_protocol::wire::Kind::Put).spoken else {
+        panic!("a put")
+    };
     let get = Get { key: key.clone(), floor: Bytes::new(), level, timeout_ms: 1, forwarded: true };
     let renewal = Operation::new(key, Action::Renew(Renew::for_ms(5, level)));
     let put = Request::try_from(put.message).expect("a request");

@@ -5,12 +5,12 @@ use proptest::collection::{btree_map, vec};
 use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
-use ringdove::causality::{
+use ringdove_protocol::causality::{
     Actor, Delta, Dot, DotSet, Entry, Meta, Renewal, Renewals, RetiredActors, Value,
 };
-use ringdove::key::Key;
-use ringdove::ring::{Epoch, MemberNumber, SLOTS, Slot, Token};
-use ringdove::wire::{self, KeyBounds, ListedNames, NameRange, Selection, *};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, MemberNumber, SLOTS, Slot, Token};
+use ringdove_protocol::wire::{self, KeyBounds, ListedNames, NameRange, Selection, *};
 
 use super::{Spoken, read};
 

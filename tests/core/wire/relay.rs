@@ -1,7 +1,7 @@
 //! The frames of a relay: what the decoder refuses, and what the fast path reads.
 
 use bytes::BytesMut;
-use ringdove::wire::{
+use ringdove_protocol::wire::{
     self, Frame, HEADER_BYTES, Kind, Payload, PeerMessage, RECIPIENTS_MAX, Relay, RelayRef,
     StoreReason,
 };

@@ -1,7 +1,7 @@
 //! The table of requests, checked against the sample of every frame kind.
 
 use bytes::BytesMut;
-use ringdove::wire::{
+use ringdove_protocol::wire::{
     EpochRule, ExchangeRole, Frame, HeaderSpec, Kind, Payload, PeerMessage, RequiredRole,
     SideEffect, StoreReason, Way,
 };

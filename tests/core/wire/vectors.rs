@@ -7,9 +7,9 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;
-use ringdove::causality::{Actor, Dot, DotSet};
-use ringdove::ring::MemberNumber;
-use ringdove::wire::{
+use ringdove_protocol::causality::{Actor, Dot, DotSet};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{
     Answer, Count, Counted, Explanation, Frame, HEADER_BYTES, HintInfo, Kind, Message,
     PROTOCOL_TTL_FIELD, PeerMessage, ReplicaInfo, Request, Store, Ttl, ValueInfo, Write,
     encode_for, with_ttl,

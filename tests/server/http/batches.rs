@@ -1,6 +1,6 @@
 //! Many keys in one request.
 
-use ringdove::wire::Level;
+use ringdove_protocol::wire::Level;
 use serde_json::{Value, json};
 
 use super::Http;

@@ -1,7 +1,7 @@
 //! The cluster over HTTP: changes, health, metrics.
 
 use ringdove::server::NodeConfig;
-use ringdove::wire::Level;
+use ringdove_protocol::wire::Level;
 use serde_json::{Value, json};
 
 use super::Http;

@@ -1,6 +1,6 @@
 //! One key over HTTP: its bytes, its conflicts, and how many replicas answered.
 
-use ringdove::wire::Level;
+use ringdove_protocol::wire::Level;
 use serde_json::json;
 
 use super::{Answer, Http, JSON};

@@ -1,7 +1,7 @@
 //! Requests that a node refuses, and connections that it closes.
 
 use ringdove::server::{Limits, NodeConfig};
-use ringdove::wire::Level;
+use ringdove_protocol::wire::Level;
 
 use super::{Http, ask};
 use crate::start_node;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ringdove::key::Key;
-use ringdove::ring::Token;
+use ringdove_protocol::ring::Token;
 use serde_json::json;
 
 use super::Http;

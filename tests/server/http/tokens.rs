@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use ringdove::rt;
 use ringdove::security::{ClusterSecret, Grant, Role, Secrets, Token, authority_pem};
-use ringdove::wire::{ProposedChange, Question};
+use ringdove_protocol::wire::{ProposedChange, Question};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};

@@ -63,7 +63,7 @@ fn change(op: &str, names: &[&str]) -> Value {
 #[test]
 fn a_counter_is_exact_through_every_node_and_tells_who_added_what() {
     let cluster = Cluster::start(&[1, 2, 1]);
-    cluster.set_policy("b", |it| it.coordinator = ringdove::ring::CoordinatorChoice::Any);
+    cluster.set_policy("b", |it| it.coordinator = ringdove_protocol::ring::CoordinatorChoice::Any);
     let mut nodes = Vec::from_iter(cluster.addrs.iter().map(|addr| Http::to(*addr)));
     assert_eq!(nodes[0].get("counter/b/n").error(), "404 not_found");
     let steps = [

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use ringdove::wire::Level;
+use ringdove_protocol::testing::histories;
+use ringdove_protocol::wire::Level;
 
 use super::transactions::in_database;
 use super::{Redis, Reply};
 use crate::memory::metric;
-use crate::{Cluster, eventually, histories};
+use crate::{Cluster, eventually};
 
 /// How many commands have run in a batch on all nodes, and how many were declined.
 fn batched_and_declined(cluster: &Cluster) -> [u64; 2] {

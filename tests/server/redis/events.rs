@@ -2,7 +2,7 @@
 //! Redis.
 
 use ringdove::rt;
-use ringdove::wire::Level;
+use ringdove_protocol::wire::Level;
 
 use super::{Redis, Reply, bucket, findings, turn_on_events};
 use crate::http::Http;

@@ -155,7 +155,7 @@ fn top_has_the_hot_keys_of_every_front_and_the_slow_requests_of_other_nodes() {
         for _ in 0..10 {
             redis.ask("GET by-redis");
             http.ask("GET /v1/kv/web/by-http", &[], b"");
-            get(&client, "hot", ringdove::wire::Level::Quorum).unwrap();
+            get(&client, "hot", ringdove_protocol::wire::Level::Quorum).unwrap();
         }
         let keys = top("?limit=3")["hot_keys"].to_string();
         let has_all = ["by-redis", "by-http", "\"hot\""].iter().all(|it| keys.contains(it));

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringdove::ring::{BucketPolicy, CoordinatorChoice};
 use ringdove::rt;
+use ringdove_protocol::ring::{BucketPolicy, CoordinatorChoice};
 
 use super::serial::race;
 use super::{Redis, Reply};

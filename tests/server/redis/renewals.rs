@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 
 use ringdove::server::{Node, NodeConfig};
-use ringdove::wire::Level;
+use ringdove_protocol::wire::Level;
 
 use super::{Redis, Reply};
 use crate::tools::node_options;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::thread;
 
-use ringdove::wire::Request;
+use ringdove_protocol::wire::Request;
 
 use super::stepped::Stepped;
 use super::{Redis, Reply};

@@ -6,9 +6,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::SystemTime;
 
 use bytes::{Bytes, BytesMut};
-use ringdove::resp::{Chunks, Session, Settings};
-use ringdove::ring::{Epoch, Token};
-use ringdove::wire::{self, Frame, Greeting, Header, Hello, Kind, Purpose, Request};
+use ringdove_core::resp::{Chunks, Session, Settings};
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{self, Frame, Greeting, Header, Hello, Kind, Purpose, Request};
 
 use crate::TIMEOUT;
 

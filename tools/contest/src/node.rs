@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
-use ringdove::causality::Secret;
-use ringdove::control::{Control, ControlConfig, ControlState, Effect, Event};
-use ringdove::ring::{
+use ringdove_core::control::{Control, ControlConfig, ControlState, Effect, Event};
+use ringdove_protocol::causality::Secret;
+use ringdove_protocol::ring::{
     ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Ring, Settings, Slot, found,
 };
-use ringdove::wire::gossip::MemberState;
+use ringdove_protocol::wire::gossip::MemberState;
 
 /// One node's opinion of another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,9 +1,11 @@
 //! Causal contexts, and the dot sets and values inside contexts and frames. The input is an encoded
 //! dot set or value.
 
-use ringdove::causality::{DotSet, RetiredActors, Secret, Value, open_context, seal_context};
-use ringdove::fields::{Malformed, Reader};
 use ringdove::key::Key;
+use ringdove_protocol::causality::{
+    DotSet, RetiredActors, Secret, Value, open_context, seal_context,
+};
+use ringdove_protocol::fields::{Malformed, Reader};
 
 use crate::memory;
 

@@ -1,8 +1,8 @@
 //! Messages of control machines, and their saved state. Checksums in the input do not matter.
 
-use ringdove::control::ControlState;
-use ringdove::wire::control::ControlMessage;
-use ringdove::wire::{Header, Kind};
+use ringdove_core::control::ControlState;
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::{Header, Kind};
 
 use crate::{frames, memory};
 

@@ -1,6 +1,6 @@
 //! The words of `apply copies`, separated by spaces.
 
-use ringdove::ring::{COPIES_MAX, Copies};
+use ringdove_protocol::ring::{COPIES_MAX, Copies};
 
 pub(crate) fn check(input: &[u8]) {
     let text = String::from_utf8_lossy(input);

@@ -1,6 +1,6 @@
 //! Datagrams of control machines. The checksum in the input does not matter.
 
-use ringdove::wire::datagram::{Datagram, MAX_DATAGRAM};
+use ringdove_protocol::wire::datagram::{Datagram, MAX_DATAGRAM};
 
 use crate::{control, memory};
 

@@ -1,9 +1,9 @@
 //! The cursors of the feed of changes, the HTTP requests for it, and its saved journals.
 
 use ringdove::fuzzing::feed_query;
-use ringdove::ring::{ClusterId, MemberNumber};
-use ringdove::storage::{Batch, JournalEnd, LogEnd, SavedJournal};
-use ringdove::wire::{
+use ringdove_core::storage::{Batch, JournalEnd, LogEnd, SavedJournal};
+use ringdove_protocol::ring::{ClusterId, MemberNumber};
+use ringdove_protocol::wire::{
     CHANGES_MAX, FeedCursor, FeedPositions, Gap, JournalPosition, MemberPositions, WAIT_MS_MAX,
 };
 

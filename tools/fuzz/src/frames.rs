@@ -4,8 +4,8 @@ use std::fmt::Debug;
 use std::sync::LazyLock;
 
 use bytes::{Bytes, BytesMut};
-use ringdove::wire::control::ControlMessage;
-use ringdove::wire::{
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::{
     Frame, Greeting, HEADER_BYTES, Header, Kind, MessageRef, Options, PROTOCOL_FAILURE_REASONS,
     PROTOCOL_TTL_FIELD, Payload, RelayRef, Request, Response, Ttl, Way, WireError, decode, encode,
     encode_for, is_plain_reply, split_raw, strip_failure_reason,

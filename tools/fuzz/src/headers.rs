@@ -1,7 +1,7 @@
 //! The value of an HTTP header, read as each of the headers that have a syntax.
 
 use ringdove::fuzzing::{lease_renewal, precondition, read_headers, ttl};
-use ringdove::wire::{Condition, Version};
+use ringdove_protocol::wire::{Condition, Version};
 
 const JSON: &str = "application/json";
 const TAG: &str = "\"00000000000000aa\"";

@@ -1,10 +1,10 @@
 //! The files of the index, as `dump` reads them: a manifest, whose checksum does not matter, or a run.
 
-use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
 use ringdove::key::Key;
-use ringdove::ring::Token;
-use ringdove::storage::{Body, Counters, IndexOptions, MemoryDisk, Options, Store, dump};
-use ringdove::types::{DataType, Subkey};
+use ringdove_core::storage::{Body, Counters, IndexOptions, MemoryDisk, Options, Store, dump};
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::types::{DataType, Subkey};
 
 use crate::memory;
 use crate::segments::sealed_note;

@@ -1,6 +1,6 @@
 //! The stored value of a lease, and the text of a version.
 
-use ringdove::wire::{NAME_BYTES_MAX, StoredLease, Version};
+use ringdove_protocol::wire::{NAME_BYTES_MAX, StoredLease, Version};
 
 use crate::memory;
 

@@ -3,8 +3,8 @@
 
 use bytes::{Bytes, BytesMut};
 use ringdove::key::Key;
-use ringdove::ring::{Epoch, Token};
-use ringdove::wire::{
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{
     Action, Basis, Frame, Header, Kind, Level, PROTOCOL_OPERATIONS, Put, Request, encode,
     encode_for, legacy,
 };

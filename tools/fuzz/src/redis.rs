@@ -2,7 +2,7 @@
 //! the rest arrives.
 
 use bytes::Bytes;
-use ringdove::resp::{Batchable, Parsed, Parser, ProtocolError};
+use ringdove_core::resp::{Batchable, Parsed, Parser, ProtocolError};
 
 use crate::memory;
 

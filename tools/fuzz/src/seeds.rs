@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use bytes::BytesMut;
 use data_encoding::HEXLOWER;
-use ringdove::causality::{Actor, Dot, DotSet};
-use ringdove::ring::steps::SettingChange;
 use ringdove::security::{ClusterSecret, Grant, Role, Token};
-use ringdove::wire::control::{ChangeRequest, ControlMessage, Vote};
-use ringdove::wire::{Basis, HEADER_BYTES, Message, Put, peek, split, split_raw};
+use ringdove_protocol::causality::{Actor, Dot, DotSet};
+use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::wire::control::{ChangeRequest, ControlMessage, Vote};
+use ringdove_protocol::wire::{Basis, HEADER_BYTES, Message, Put, peek, split, split_raw};
 
 /// The files of a folder in `tests`, by name.
 fn files(folder: &str) -> Vec<PathBuf> {

@@ -1,7 +1,7 @@
 //! Files of the storage engine, as `dump` reads them. Lengths and checksums in the input do not
 //! matter.
 
-use ringdove::storage::dump;
+use ringdove_core::storage::dump;
 
 use crate::memory;
 

@@ -3,8 +3,8 @@
 
 use bytes::BytesMut;
 use ringdove::fuzzing::typed_operation;
-use ringdove::ring::{Epoch, Token};
-use ringdove::wire::{Frame, Request, encode};
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{Frame, Request, encode};
 
 use crate::memory;
 

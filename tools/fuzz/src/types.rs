@@ -2,14 +2,14 @@
 //! parser gets the whole input.
 
 use bytes::Bytes;
-use ringdove::causality::{Actor, Dot, DotSet, Meta, RetiredActors, Value};
 use ringdove::key::Key;
-use ringdove::ring::Token;
-use ringdove::types::{
+use ringdove_protocol::causality::{Actor, Dot, DotSet, Meta, RetiredActors, Value};
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::types::{
     Amount, Cell, Content, DataType, Decimal, Precedence, Run, RunState, Score, Subkey, TtlRecord,
     TtlRecords, encode_member, parse_integer,
 };
-use ringdove::wire::Mark;
+use ringdove_protocol::wire::Mark;
 
 use crate::memory;
 

@@ -14,10 +14,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringdove::causality::{Actor, Dot};
-use ringdove::key::Key;
-use ringdove::types::{Content, DataType, Decimal, Score};
-use ringdove::wire::{Increment, Level, Options, Version};
+use ringdove_protocol::causality::{Actor, Dot};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{Content, DataType, Decimal, Score};
+use ringdove_protocol::wire::{Increment, Level, Options, Version};
 
 use crate::history::{Outcome, RunKey};
 

@@ -7,7 +7,7 @@
 //! Invariant: the table also shows which rules no random history needed within the seeds tried. One
 //! command generates it, and it depends only on the code.
 //!
-//! Not here: the rules and their switch (`ringdove::rules`, with the feature `canaries`).
+//! Not here: the rules and their switch (`ringdove_protocol::rules`, with the feature `canaries`).
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -16,7 +16,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use ringdove::rules::Rule;
+use ringdove_protocol::rules::Rule;
 
 use crate::{Options, Profile, Violation, discovery, register, run};
 

@@ -8,11 +8,12 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use ringdove_protocol::ring::{Feature, PROTOCOL_UNSWITCHED};
+
 use crate::batch::{ENOUGH, Exercised, replay_command, run_seeds};
 use crate::{Options, Profile, run};
 use clap::builder::RangedI64ValueParser;
 use clap::{Parser, Subcommand};
-use ringdove::ring::{Feature, PROTOCOL_UNSWITCHED};
 
 /// Run whole Ringdove clusters on virtual time, each from one seed, and check every promise.
 #[derive(Debug, Parser)]
@@ -119,7 +120,7 @@ enum Command {
         limit: u64,
         /// Make the rows of these rules only, and leave the page's others as they are.
         #[arg(long, value_name = "RULE", value_parser = rule)]
-        only: Vec<ringdove::rules::Rule>,
+        only: Vec<ringdove_protocol::rules::Rule>,
         /// Put the table into this page, in the place of the old one.
         #[arg(long, value_name = "PAGE")]
         write: Option<PathBuf>,
@@ -135,11 +136,11 @@ struct Switch {
     /// Switch this rule off.
     #[cfg(feature = "canaries")]
     #[arg(long, value_name = "RULE", value_parser = rule)]
-    without: Option<ringdove::rules::Rule>,
+    without: Option<ringdove_protocol::rules::Rule>,
 }
 
 impl Switch {
-    fn broken(&self) -> Option<ringdove::rules::Rule> {
+    fn broken(&self) -> Option<ringdove_protocol::rules::Rule> {
         #[cfg(feature = "canaries")]
         return self.without;
         #[cfg(not(feature = "canaries"))]
@@ -159,8 +160,8 @@ fn protocol() -> RangedI64ValueParser<u16> {
 }
 
 #[cfg(feature = "canaries")]
-fn rule(text: &str) -> Result<ringdove::rules::Rule, String> {
-    let mut rules = ringdove::rules::Rule::ALL.into_iter();
+fn rule(text: &str) -> Result<ringdove_protocol::rules::Rule, String> {
+    let mut rules = ringdove_protocol::rules::Rule::ALL.into_iter();
     rules.find(|rule| format!("{rule:?}") == text).ok_or_else(|| format!("{text:?} is no rule"))
 }
 
@@ -347,7 +348,7 @@ fn replay(out: &mut dyn Write, seed: u64, options: Options, export: Option<&Path
 fn make_table(
     out: &mut dyn Write,
     limit: u64,
-    only: &[ringdove::rules::Rule],
+    only: &[ringdove_protocol::rules::Rule],
     write: Option<&Path>,
     check: Option<&Path>,
 ) -> bool {

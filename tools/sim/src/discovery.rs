@@ -27,9 +27,9 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
-use ringdove::control::ControlState;
-use ringdove::ring::{ClusterId, View};
-use ringdove::rules::Rule;
+use ringdove_core::control::ControlState;
+use ringdove_protocol::ring::{ClusterId, View};
+use ringdove_protocol::rules::Rule;
 
 use crate::machines::{Conditions, Ids, Machines, Node, Observer, addr, new_state};
 use crate::random::SimRng;
@@ -384,12 +384,12 @@ pub fn run_seeds(seeds: Range<u64>, broken: Option<Rule>) -> (Seen, Option<(u64,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::histories::count;
+    use ringdove_protocol::testing::histories;
 
     #[test]
     fn nodes_behind_one_name_end_in_one_cluster_or_say_why_not() {
-        let (seen, failed) = run_seeds(count::some_of(0..1000), None);
+        let (seen, failed) = run_seeds(histories::some_of(0..1000), None);
         assert_eq!(failed, None);
-        assert!(!count::all() || seen.is_whole(), "vacuous: {seen}");
+        assert!(!histories::all() || seen.is_whole(), "vacuous: {seen}");
     }
 }

@@ -11,12 +11,12 @@
 
 use std::collections::BTreeSet;
 
-use ringdove::causality::{Actor, Delta, Dot, DotSet, Value};
-use ringdove::key::Key;
-use ringdove::ring::Slot;
-use ringdove::shard::{Effect, Event, Shard};
-use ringdove::storage::{HintHead, Store as Log, ValuePointer};
-use ringdove::wire::{
+use ringdove_core::shard::{Effect, Event, Shard};
+use ringdove_core::storage::{HintHead, Store as Log, ValuePointer};
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::wire::{
     BatchedMessage, CommandBatch, Frame, KeepHint, Payload, PeerMessage, Relay, Request, Response,
     Store, StoreReason,
 };

@@ -7,12 +7,12 @@ use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-use ringdove::causality::Actor;
-use ringdove::ring::MemberNumber;
-use ringdove::ring::steps::Report;
-use ringdove::shard::Origin;
-use ringdove::storage::{IndexJob, ReadTicket, SegmentJob, SyncJob};
-use ringdove::wire::{ExchangeRole, Frame, Payload, Request, Response, SideEffect};
+use ringdove_core::shard::Origin;
+use ringdove_core::storage::{IndexJob, ReadTicket, SegmentJob, SyncJob};
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::ring::steps::Report;
+use ringdove_protocol::wire::{ExchangeRole, Frame, Payload, Request, Response, SideEffect};
 
 use crate::calls::CallId;
 use crate::history::OpId;

@@ -8,11 +8,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ringdove::causality::{DotSet, open_context};
-use ringdove::key::Key;
-use ringdove::ring::{Ring, Slot};
-use ringdove::shard::Origin;
-use ringdove::wire::{FailureCode, Frame, Read, Request, Response};
+use ringdove_core::shard::Origin;
+use ringdove_protocol::causality::{DotSet, open_context};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Ring, Slot};
+use ringdove_protocol::wire::{FailureCode, Frame, Read, Request, Response};
 
 use crate::checkers::Violation;
 use crate::history::{History, OpId};

@@ -5,17 +5,16 @@
 //! happened, `RINGDOVE_TESTS=all` runs all seeds and some new ones, and `ringdove-sim run` goes further.
 //! A failure prints the command that replays it.
 
-#[path = "../../../src/core/histories.rs"]
-pub(crate) mod count;
-
 use std::ops::Range;
+
+use ringdove_protocol::testing::histories;
 
 use crate::batch::{Batch, replay_command, run_seeds};
 use crate::{Counts, Options, Profile, run};
 
 /// Runs a batch and insists that it kept every promise.
 fn clean(seeds: Range<u64>, options: Options) -> Batch {
-    all_clean(count::some_of(seeds), options)
+    all_clean(histories::some_of(seeds), options)
 }
 
 fn all_clean(seeds: Range<u64>, options: Options) -> Batch {
@@ -41,10 +40,10 @@ fn exercising(
     missing: impl Fn(&Counts) -> Vec<&'static str>,
 ) -> Counts {
     let mut counts = clean(seeds.clone(), profile(of)).counts;
-    if !count::more() {
+    if !histories::more() {
         return counts;
     }
-    let mut next = count::some_of(seeds.clone()).end;
+    let mut next = histories::some_of(seeds.clone()).end;
     while next < seeds.end && !missing(&counts).is_empty() {
         counts.add(&all_clean(next..next + 1, profile(of)).counts);
         next += 1;
@@ -71,7 +70,10 @@ fn mixed_histories_keep_every_promise() {
     let counts = exercising(0..1000, Profile::Mixed, Counts::missing);
     println!("{counts}");
     let moving = counts.moving_runs;
-    assert!(!count::all() || moving >= 400, "vacuous: replica sets changed in {moving} histories");
+    assert!(
+        !histories::all() || moving >= 400,
+        "vacuous: replica sets changed in {moving} histories"
+    );
 }
 
 #[test]
@@ -141,7 +143,7 @@ fn histories_with_a_small_cache_keep_every_promise() {
     let done =
         [counts.index_merges, counts.cache_misses, counts.held_frames, counts.index_rebuilds];
     assert!(
-        !count::more() || done.iter().all(|count| *count > 0),
+        !histories::more() || done.iter().all(|count| *count > 0),
         "vacuous: {done:?} merges, misses, frames that waited, rebuilds"
     );
 }
@@ -246,12 +248,15 @@ fn histories_with_a_real_leader_keep_every_promise() {
 #[test]
 fn many_machines_agree_on_the_members() {
     let (mut kills, mut splits) = (0, 0);
-    for seed in 1..if count::all() { 5 } else { 2 } {
-        let (seen, violations) = crate::members::run(seed, if count::all() { 50 } else { 12 });
+    for seed in 1..if histories::all() { 5 } else { 2 } {
+        let (seen, violations) = crate::members::run(seed, if histories::all() { 50 } else { 12 });
         assert!(violations.is_empty(), "{violations:?}");
         (kills, splits) = (kills + seen.kills, splits + seen.splits);
     }
-    assert!(!count::all() || kills > 0 && splits > 0, "vacuous: {kills} kills, {splits} splits");
+    assert!(
+        !histories::all() || kills > 0 && splits > 0,
+        "vacuous: {kills} kills, {splits} splits"
+    );
 }
 
 #[test]
@@ -269,7 +274,7 @@ fn calm_histories_succeed() {
 
 #[test]
 fn a_seed_replays_byte_for_byte() {
-    for seed in count::some_of(0..20) {
+    for seed in histories::some_of(0..20) {
         let options = Options { trace: true, ..Options::default() };
         let (once, again) = (run(seed, options), run(seed, options));
         assert!(once.trace.lines().count() > 100, "seed {seed} hardly did anything");
@@ -283,10 +288,10 @@ fn a_seed_replays_byte_for_byte() {
 fn new_seeds_of_every_profile_keep_every_promise() {
     // An ordinary run stays deterministic, so that no change fails for a fault that it has not caused.
     let first =
-        if count::all() { 100_000_000 + u64::from(rand::random::<u32>()) } else { 100_000_000 };
+        if histories::all() { 100_000_000 + u64::from(rand::random::<u32>()) } else { 100_000_000 };
     println!("the seeds begin at {first}");
     for of in <Profile as clap::ValueEnum>::value_variants() {
-        clean(first..first + if count::all() { 100 } else { 1 }, profile(*of));
+        clean(first..first + if histories::all() { 100 } else { 1 }, profile(*of));
     }
 }
 
@@ -295,7 +300,7 @@ fn new_seeds_of_every_profile_keep_every_promise() {
 /// found.
 #[test]
 fn regression_seeds_pass() {
-    let step = if count::more() { 1 } else { count::step() };
+    let step = if histories::more() { 1 } else { histories::step() };
     for line in include_str!("../seeds.txt").lines().skip(2).step_by(step) {
         let line = line.split('#').next().unwrap_or_default();
         let mut words = line.split_whitespace();
@@ -328,8 +333,9 @@ fn regression_seeds_pass() {
 #[cfg(feature = "canaries")]
 #[test]
 fn broken_rules_are_noticed() {
+    use ringdove_protocol::rules::Rule;
+
     use crate::canaries::{SCRIPTED, TYPES, WINDOW_SEEDS, WINDOWS, catch, limit_of};
-    use ringdove::rules::Rule;
     let scripted = |rule: &Rule| SCRIPTED.iter().any(|(other, _)| other == rule);
     let others = Rule::ALL.into_iter().filter(|rule| !scripted(rule) || TYPES.contains(rule));
     // Any change of the code gives a seed another history, so a rare case may miss one window.

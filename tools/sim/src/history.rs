@@ -8,10 +8,10 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringdove::causality::Dot;
-use ringdove::key::Key;
-use ringdove::ring::{Epoch, Slot, Token};
-use ringdove::wire::{Level, Options, Source};
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Slot, Token};
+use ringdove_protocol::wire::{Level, Options, Source};
 
 use crate::promises::{Group, Handover, promised_to};
 

@@ -6,11 +6,11 @@
 //!
 //! Not here: when replicas are equal, and how long cleaning up may take (`world::phases`).
 
-use ringdove::causality::DotSet;
-use ringdove::key::Key;
-use ringdove::ring::{Ring, Slot};
-use ringdove::storage::{LogEnd, Store};
-use ringdove::wire::{Frame, Payload, PeerMessage, encode};
+use ringdove_core::storage::{LogEnd, Store};
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Ring, Slot};
+use ringdove_protocol::wire::{Frame, Payload, PeerMessage, encode};
 
 use crate::checkers::Violation;
 use crate::counts::Counts;

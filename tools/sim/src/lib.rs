@@ -1,8 +1,8 @@
 //! Simulates whole Ringdove clusters on virtual time, network and disks, from one seed, and checks
 //! their promises.
 //!
-//! The state machines are the real ones: [`ringdove::shard::Shard`] over
-//! [`ringdove::storage::Store`], with every frame passed through the real codec. Everything around
+//! The state machines are the real ones: [`ringdove_core::shard::Shard`] over
+//! [`ringdove_core::storage::Store`], with every frame passed through the real codec. Everything around
 //! them is simulated: time, links, disks, the clients, and in most profiles the failure detector. Each seed draws its
 //! own mix of cluster size, workload and faults. When the faults end, the cluster must become
 //! quiet, and then the checkers examine the clients' history and the disks. This is deterministic
@@ -47,8 +47,6 @@ mod random;
 pub mod register;
 mod renewals;
 mod replica_sets;
-#[path = "../../../src/core/rings.rs"]
-mod rings;
 mod setup;
 mod trace;
 mod value;
@@ -56,7 +54,7 @@ mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use ringdove::rules::Rule;
+use ringdove_protocol::rules::Rule;
 
 pub use checkers::Violation;
 pub use counts::Counts;
@@ -96,7 +94,7 @@ fn guarded<T>(broken: Option<Rule>, history: impl FnOnce() -> T) -> Result<T, Vi
     let run = AssertUnwindSafe(|| {
         #[cfg(feature = "canaries")]
         if let Some(rule) = broken {
-            return ringdove::rules::without(rule, history);
+            return ringdove_protocol::rules::without(rule, history);
         }
         assert!(broken.is_none(), "this build breaks no rules");
         history()

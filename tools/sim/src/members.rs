@@ -19,9 +19,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use ringdove::control::{Ask, Control, Event};
-use ringdove::ring::{ClusterId, Epoch, View};
-use ringdove::wire::ProposedChange;
+use ringdove_core::control::{Ask, Control, Event};
+use ringdove_protocol::ring::{ClusterId, Epoch, View};
+use ringdove_protocol::wire::ProposedChange;
 
 use crate::Violation;
 use crate::machines::{Ids, Machines, Node, Observer, new_state};

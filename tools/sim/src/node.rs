@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringdove::causality::{Actor, Value};
-use ringdove::key::Key;
-use ringdove::ring::{Epoch, MemberNumber, Ring, Slot};
-use ringdove::shard::{HybridClock, Now, Shard, ShardConfig};
-use ringdove::storage::{
+use ringdove_core::shard::{HybridClock, Now, Shard, ShardConfig};
+use ringdove_core::storage::{
     LogEnd, MemoryDisk, NonceChoice, Options, PreviousRun, ReadResult, Store, StoreError, SyncJob,
     ValuePointer,
 };
+use ringdove_protocol::causality::{Actor, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, MemberNumber, Ring, Slot};
 
 use crate::batched::ObservedRunner;
 use crate::event_queue::SimEvent;

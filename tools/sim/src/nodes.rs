@@ -7,7 +7,7 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use ringdove::ring::{Liveness, MemberNumber, Peer, View};
+use ringdove_protocol::ring::{Liveness, MemberNumber, Peer, View};
 
 use crate::node::Node;
 

@@ -7,11 +7,11 @@
 
 use std::collections::BTreeMap;
 
-use ringdove::causality::{Delta, Dot, DotSet, Value};
-use ringdove::key::Key;
-use ringdove::ring::Slot;
-use ringdove::types::{Subkey, TtlRecord, VersionName};
-use ringdove::wire::{Decline, Frame, Payload, PeerMessage, Relay, Relayed, StoreReason};
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::types::{Subkey, TtlRecord, VersionName};
+use ringdove_protocol::wire::{Decline, Frame, Payload, PeerMessage, Relay, Relayed, StoreReason};
 
 use crate::calls::TypedKey;
 use crate::checkers::Violation;

@@ -6,7 +6,7 @@
 //!
 //! Not here: the rules that have a script (`canaries::SCRIPTED`).
 
-use ringdove::rules::Rule;
+use ringdove_protocol::rules::Rule;
 
 use crate::canaries::{ALL_FEATURES, SCRIPTED, SERIAL, limit_of, violations};
 use crate::{discovery, register};

@@ -14,7 +14,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use ringdove::ring::{Epoch, MemberNumber, Ring, Slot};
+use ringdove_protocol::ring::{Epoch, MemberNumber, Ring, Slot};
 
 use crate::mix::ZONES;
 
@@ -138,7 +138,7 @@ pub(crate) fn promised_to<'a>(
 
 #[cfg(test)]
 mod tests {
-    use ringdove::ring::{Change, Copies, Partition};
+    use ringdove_protocol::ring::{Change, Copies, Partition};
 
     use super::HandoverKind::{FirstReplica, LastReplica, NoZones, TooManyLost};
     use super::*;

@@ -12,10 +12,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringdove::causality::{Dot, Renewals};
-use ringdove::ring::Slot;
-use ringdove::shard::{Effect, Shard};
-use ringdove::wire::{Frame, Payload, PeerMessage, Relay};
+use ringdove_core::shard::{Effect, Shard};
+use ringdove_protocol::causality::{Dot, Renewals};
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::wire::{Frame, Payload, PeerMessage, Relay};
 
 use crate::history::{History, Kind, Op, OpId, Outcome};
 

@@ -16,9 +16,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringdove::causality::{Dot, DotSet};
-use ringdove::ring::{Change, Epoch, MemberNumber, Partition, Ring, Slot};
-use ringdove::storage::{Options, Store};
+use ringdove_core::storage::{Options, Store};
+use ringdove_protocol::causality::{Dot, DotSet};
+use ringdove_protocol::ring::{Change, Epoch, MemberNumber, Partition, Ring, Slot};
 
 use crate::checkers::Violation;
 use crate::counts::Counts;

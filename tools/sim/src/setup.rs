@@ -9,16 +9,16 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use bytes::BytesMut;
-use ringdove::causality::Secret;
-use ringdove::key::{DEFAULT_BUCKET, Key};
-use ringdove::ring::steps::set_goals;
-use ringdove::ring::{
+use ringdove_core::storage::MemoryDisk;
+use ringdove_protocol::causality::Secret;
+use ringdove_protocol::key::{DEFAULT_BUCKET, Key};
+use ringdove_protocol::ring::steps::set_goals;
+use ringdove_protocol::ring::{
     BucketPattern, BucketPolicy, ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings,
     Slot, Token, found,
 };
-use ringdove::storage::MemoryDisk;
-use ringdove::types::DataType;
-use ringdove::wire::{Content, Frame, encode};
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{Content, Frame, encode};
 
 use crate::calls::TypedKey;
 use crate::history::RunKey;

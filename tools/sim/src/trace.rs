@@ -6,10 +6,10 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use ringdove::causality::{Delta, Value};
-use ringdove::key::Key;
-use ringdove::types::{Section, Subkey};
-use ringdove::wire::{
+use ringdove_protocol::causality::{Delta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{Section, Subkey};
+use ringdove_protocol::wire::{
     Basis, BatchedMessage, BatchedReply, Frame, Operation, Payload, PeerMessage, Relay, Relayed,
     Request, Response,
 };
@@ -56,7 +56,7 @@ pub(crate) trait Brief {
 impl Brief for Request {
     fn brief(&self) -> String {
         match self {
-            Request::Put(ringdove::wire::Write { put, .. }) => {
+            Request::Put(ringdove_protocol::wire::Write { put, .. }) => {
                 let basis = match &put.basis {
                     Basis::Blind => "blind",
                     Basis::Overwrite => "overwrite",
@@ -70,7 +70,7 @@ impl Brief for Request {
                     "{verb} {key} {basis} level {level} {strict} operation {operation}{forwarded}"
                 )
             }
-            Request::Get(ringdove::wire::Read { get, .. }) => {
+            Request::Get(ringdove_protocol::wire::Read { get, .. }) => {
                 let forwarded = if get.forwarded { " forwarded" } else { "" };
                 format!("get {} level {}{forwarded}", get.key, get.level)
             }
@@ -153,7 +153,7 @@ impl Brief for Payload {
                 };
                 format!("replies {}", Vec::from_iter(replies.iter().map(brief)).join(", "))
             }
-            Payload::Copy(ringdove::wire::CopyMessage::Piece(piece)) => {
+            Payload::Copy(ringdove_protocol::wire::CopyMessage::Piece(piece)) => {
                 format!("piece of {} bytes", piece.len())
             }
             Payload::Copy(message) => format!("{message:?}"),
@@ -243,12 +243,12 @@ fn subkey(key: &Key) -> String {
     format!("{key}/{}{run}", member.escape_ascii())
 }
 
-fn dots(dots: &[ringdove::causality::Dot]) -> String {
+fn dots(dots: &[ringdove_protocol::causality::Dot]) -> String {
     let names: Vec<String> = dots.iter().map(ToString::to_string).collect();
     format!("[{}]", names.join(" "))
 }
 
-fn values(values: &[(ringdove::causality::Dot, Value)]) -> String {
+fn values(values: &[(ringdove_protocol::causality::Dot, Value)]) -> String {
     let shown = values.iter().map(|(dot, value)| match value.meta.operation.checked_sub(1) {
         Some(op) => format!("{dot}=op{op}"),
         // Commands have no operation ID.

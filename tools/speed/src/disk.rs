@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ringdove::storage::{
+use ringdove_core::storage::{
     Disk, DiskRead, Examine, FileName, IndexFiles, MakeHandle, MemoryDisk, SyncHandle,
 };
 

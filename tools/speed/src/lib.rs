@@ -7,8 +7,6 @@
 //! Invariant: the same number of requests causes the same steps in every run.
 
 mod disk;
-#[path = "../../../src/core/rings.rs"]
-mod rings;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,11 +14,12 @@ use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::key::Key;
-use ringdove::ring::{Epoch, Liveness, MemberNumber, Peer, Token, View};
-use ringdove::shard::{Effect, Event, Metrics, Now, Origin, Sender, Shard, ShardConfig, To};
-use ringdove::storage::{Counters, IndexOptions, Options, Store};
-use ringdove::wire::{self, Basis, Frame, Get, Level, Outcome, Put, Request, Response};
+use ringdove_core::shard::{Effect, Event, Metrics, Now, Origin, Sender, Shard, ShardConfig, To};
+use ringdove_core::storage::{Counters, IndexOptions, Options, Store};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Liveness, MemberNumber, Peer, Token, View};
+use ringdove_protocol::testing::rings;
+use ringdove_protocol::wire::{self, Basis, Frame, Get, Level, Outcome, Put, Request, Response};
 
 use disk::QuickDisk;
 

@@ -7,6 +7,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_channel::{Receiver, Sender};
+use ringdove_client::RequestError;
+use ringdove_io::rt;
+use ringdove_protocol::wire::{Answer, Question};
 
 use super::requests::{Request, Workload};
 use crate::cli::args::{BenchArgs, Common};
@@ -15,9 +18,6 @@ use crate::cli::connection::{Client, Dialler, with_port, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::client::RequestError;
-use crate::rt;
-use crate::wire::{Answer, Question};
 
 /// The limit of requests in flight per client. It is above the 256 that a node serves for each
 /// connection, because only the excess tells the node that it is overloaded.

@@ -15,6 +15,9 @@ mod stats;
 use std::sync::Arc;
 use std::time::Instant;
 
+use ringdove_io::rt;
+use ringdove_protocol::key::Key;
+
 use self::clients::Clients;
 use self::event_loop::EventLoop;
 use self::requests::{Requests, Workload};
@@ -27,8 +30,6 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::words::{count, grouped, size};
-use crate::key::Key;
-use crate::rt;
 use crate::server::raise_open_files_limit;
 
 /// Runs the benchmark, and prints the results.

@@ -2,12 +2,13 @@
 //!
 //! The benchmark looks the policy up itself, so that its report names the levels that it used.
 
+use ringdove_client::{FailureReason, InvalidRequest, RequestError};
+use ringdove_protocol::ring::Policies;
+
 use crate::cli::args::BenchArgs;
 use crate::cli::connection::Client;
 use crate::cli::error::CliError;
 use crate::cli::output::Output;
-use crate::client::{FailureReason, InvalidRequest, RequestError};
-use crate::ring::Policies;
 
 /// The arguments with the levels and options of the bucket's policy, unless they name a level.
 pub(super) async fn resolve(

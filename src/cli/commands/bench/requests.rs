@@ -9,12 +9,12 @@ use rand::distr::Distribution;
 use rand::rngs::ChaCha8Rng;
 use rand::{Rng, RngExt, SeedableRng};
 use rand_distr::Zipf;
+use ringdove_client::RequestError;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::Consistency;
 
 use crate::cli::args::BenchArgs;
 use crate::cli::connection::Client;
-use crate::client::RequestError;
-use crate::key::Key;
-use crate::wire::Consistency;
 
 /// One request, from the moment when it is due.
 #[derive(Debug, Clone, Copy)]

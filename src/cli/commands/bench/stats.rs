@@ -6,13 +6,13 @@
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use ringdove_client::RequestError;
+use ringdove_protocol::wire::FailureCode;
 
 use super::clients::Completion;
 use super::requests::Request;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::client::RequestError;
-use crate::wire::FailureCode;
 
 /// A request that is sent more than this after its due time counts as late: the client held it up,
 /// or no connection could take it.

@@ -7,6 +7,10 @@ use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, BufWriter, Seek, Write};
 
+use ringdove_protocol::key::{DEFAULT_BUCKET, Key};
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::KeyBounds;
+
 use crate::cli::args::{BoundArgs, Common, DeleteArgs, KeyEncoding};
 use crate::cli::bulk::{self, LineSource};
 use crate::cli::connection::{Client, connect};
@@ -19,9 +23,6 @@ use crate::cli::requests::key_pages::{
     KeyPages, KeyRange, PAGE_KEYS, bounds_of, no_space, progress,
 };
 use crate::cli::words::count;
-use crate::key::{DEFAULT_BUCKET, Key};
-use crate::shell;
-use crate::wire::KeyBounds;
 
 /// A sorted list visits only the keys of its range, but costs far more for each than a scan in token
 /// order. So the scan is cheaper once the range has more than all keys divided by this.

@@ -6,11 +6,12 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use ringdove_protocol::wire::{Answer, Question};
+
 use super::nodes::Nodes;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::words::list;
-use crate::wire::{Answer, Question};
 
 impl Nodes {
     /// Fails if the node does not run.

@@ -5,9 +5,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::client::{Client, ClientOptions};
-use crate::key::Key;
-use crate::rt;
+use ringdove_client::{Client, ClientOptions};
+use ringdove_io::rt;
+use ringdove_protocol::key::Key;
 
 /// The number of keys that each client writes in turn.
 const KEYS: u64 = 200;

@@ -19,6 +19,8 @@ mod web;
 
 use std::io::IsTerminal;
 
+use ringdove_io::rt;
+
 use self::nodes::Nodes;
 use self::prompt::{Prompt, PromptInput};
 use self::verb::Verb;
@@ -30,7 +32,6 @@ use crate::cli::output::Output;
 use crate::cli::output::redact::redacted;
 use crate::cli::paint::Paint;
 use crate::cli::words::list;
-use crate::rt;
 
 /// The text of `help`.
 const HELP: &str = "\

@@ -10,16 +10,16 @@ use std::time::{Duration, Instant};
 
 use futures_lite::FutureExt;
 use rand::RngExt;
+use ringdove_client::{Client, ClientOptions};
+use ringdove_io::rt;
+use ringdove_protocol::timeouts::TimeoutFactor;
+use ringdove_protocol::wire::{Answer, MemberInfo, Question};
 
 use crate::cli::connection::default_options;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::words::list;
-use crate::client::{Client, ClientOptions};
-use crate::rt;
 use crate::server::{Links, Node, NodeConfig, NodeOptions, StartError};
-use crate::timeouts::TimeoutFactor;
-use crate::wire::{Answer, MemberInfo, Question};
 
 /// The names of the nodes.
 const NAMES: RangeInclusive<char> = 'a'..='z';

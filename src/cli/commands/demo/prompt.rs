@@ -3,6 +3,7 @@
 use std::io::{BufReader, Stdin};
 
 use clap::CommandFactory;
+use ringdove_io::text::{LineEnds, Lines, NotText, Reader};
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -15,7 +16,6 @@ use super::verb::VERBS;
 use crate::cli::args::Cli;
 use crate::cli::error::CliError;
 use crate::cli::input::{not_text, read_error};
-use crate::text::{LineEnds, Lines, NotText, Reader};
 
 /// The input from the prompt.
 pub(super) enum PromptInput {

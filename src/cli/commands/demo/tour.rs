@@ -6,6 +6,9 @@
 
 use std::io::BufRead;
 
+use ringdove_io::rt;
+use ringdove_protocol::wire::{Answer, Question};
+
 use super::Session;
 use super::verb::Verb;
 use crate::cli::connection::Client;
@@ -13,8 +16,6 @@ use crate::cli::connection::default_options;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::words::{list, wrapped};
-use crate::rt;
-use crate::wire::{Answer, Question};
 
 /// A paragraph, then commands, each with its expected outcome.
 struct Step {

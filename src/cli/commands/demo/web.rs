@@ -7,6 +7,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ringdove_client::Client;
+use ringdove_io::rt;
+use ringdove_protocol::ring::BucketPolicy;
 use serde::{Deserialize, Serialize};
 
 use super::load::Load;
@@ -17,10 +20,7 @@ use crate::cli::connection::{default_options, proxy_timeouts};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::client::Client;
 use crate::render::json_line;
-use crate::ring::BucketPolicy;
-use crate::rt;
 use crate::server::{DemoControls, Upstream};
 
 const DEFAULT_LISTEN: &str = "127.0.0.1:7480";

@@ -13,6 +13,11 @@ mod snapshot;
 use std::io::{BufWriter, PipeWriter, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use ringdove_io::rt;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::RedisSettings;
+use ringdove_protocol::wire::{KeyBounds, TypedKey};
+
 use super::databases::redis_settings;
 use crate::cli::args::{Common, ExportArgs, ExportFormat, KeyEncoding};
 use crate::cli::connection::connect;
@@ -21,10 +26,6 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::requests::key_pages::{KeyPages, KeyRange, PAGE_KEYS, bounds_of};
 use crate::cli::{bulk, render, words};
-use crate::key::Key;
-use crate::ring::RedisSettings;
-use crate::rt;
-use crate::wire::{KeyBounds, TypedKey};
 
 /// The keys of this many pages are kept, which is more than fit into the pipe and are in flight.
 const PAGES_KEPT: usize = 4;
@@ -168,8 +169,9 @@ impl Lister {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::wire::{KeyInfo, KeyTypes};
+
     use super::*;
-    use crate::wire::{KeyInfo, KeyTypes};
 
     #[test]
     fn a_sorted_export_continues_at_the_first_key_that_was_not_printed() {

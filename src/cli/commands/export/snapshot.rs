@@ -3,6 +3,8 @@
 //! A snapshot is *final* if no write with an earlier stamp can still reach the replicas: all of them
 //! have answered, and no other member holds a hint or an old copy.
 
+use ringdove_protocol::ring::Policies;
+
 use crate::cli::args::ExportArgs;
 use crate::cli::connection::Client;
 use crate::cli::error::CliError;
@@ -10,7 +12,6 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::requests::past::check_readable;
 use crate::cli::words::{count, list, time};
-use crate::ring::Policies;
 
 /// Fails unless the time can be exported, and waits until no node can stamp it any more.
 pub(super) async fn prepare(

@@ -13,7 +13,12 @@ use std::io::{BufWriter, PipeWriter, Write};
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use crate::causality::as_shown;
+use ringdove_client::GetResponse;
+use ringdove_core::storage::{BackupEntry, BackupError, read_entries};
+use ringdove_io::rt;
+use ringdove_protocol::causality::as_shown;
+use ringdove_protocol::wire::{GetReply, Source};
+
 use crate::cli::args::expiry::now_ms;
 use crate::cli::args::{Common, ImportArgs};
 use crate::cli::bulk::{self, LineSource};
@@ -23,11 +28,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::typed::lines::key_lines;
-use crate::client::GetResponse;
-use crate::rt;
 use crate::server::verify_backup;
-use crate::storage::{BackupEntry, BackupError, read_entries};
-use crate::wire::{GetReply, Source};
 
 /// Writes every value of a backup to a cluster.
 pub(super) async fn import_backup(

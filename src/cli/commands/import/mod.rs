@@ -17,11 +17,21 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_channel::{Receiver, Sender};
+use ringdove_client::RequestError;
+use ringdove_core::resp::RedisAddress;
+use ringdove_core::storage::{
+    Batch, MetaFiles, Options, ReadOnlyDisk, ReadResult, RealDisk, Store, StoreError, TypedValue,
+    typed_values,
+};
+use ringdove_io::rt;
+use ringdove_protocol::causality::{Value, as_shown};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::StoredLease;
+use ringdove_protocol::wire::{Basis, Consistency, Request};
 use serde::Serialize;
 
 use self::backup::import_backup;
 use self::redis::import_redis;
-use crate::causality::{Value, as_shown};
 use crate::cli::args::expiry::{self, Expiry};
 use crate::cli::args::{Common, Format, ImportArgs};
 use crate::cli::bulk;
@@ -33,17 +43,7 @@ use crate::cli::render::json_line;
 use crate::cli::requests::leases;
 use crate::cli::typed::import::{Import, Outcome};
 use crate::cli::words::{count, grouped};
-use crate::client::RequestError;
-use crate::key::Key;
-use crate::resp::RedisAddress;
-use crate::rt;
 use crate::server::{is_backup, ran_alone, synced_batches};
-use crate::storage::{
-    Batch, MetaFiles, Options, ReadOnlyDisk, ReadResult, RealDisk, Store, StoreError, TypedValue,
-    typed_values,
-};
-use crate::wire::StoredLease;
-use crate::wire::{Basis, Consistency, Request};
 
 /// The number of writes in flight, and of values read ahead.
 const IN_FLIGHT: usize = 16;
@@ -195,7 +195,7 @@ fn read_shard(dir: &Path, values: &Sender<Vec<StoredValue>>) -> Result<Batch, Cl
     let end = store.end().batch;
     let slots: Vec<_> = store.occupied().collect();
     for slot in slots {
-        let of_key = |((_, key), entry): (_, crate::causality::Entry<_>)| {
+        let of_key = |((_, key), entry): (_, ringdove_protocol::causality::Entry<_>)| {
             (Key::clone(&key), entry.values().to_vec(), entry.renewals().clone())
         };
         // The plain value of a counter is part of its sum, and would be wrong without the rest.

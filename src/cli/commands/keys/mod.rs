@@ -11,6 +11,9 @@ mod sorter;
 use std::collections::BTreeSet;
 
 use indicatif::ProgressBar;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::{KeyBounds, TypedKey};
 
 use self::sorter::Sorter;
 use crate::cli::args::{Common, Format, KeysArgs};
@@ -24,9 +27,6 @@ use crate::cli::requests::key_pages::{
     KeyPages, KeyRange, PAGE_KEYS, bounds_of, no_space, progress,
 };
 use crate::cli::words::count;
-use crate::key::Key;
-use crate::shell;
-use crate::wire::{KeyBounds, TypedKey};
 
 /// Prints the keys of a bucket, or of all buckets.
 pub(crate) async fn keys(

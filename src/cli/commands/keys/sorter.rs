@@ -9,7 +9,7 @@ use std::collections::BinaryHeap;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 
-use crate::wire::{KeyInfo, KeyTypes, TypedKey};
+use ringdove_protocol::wire::{KeyInfo, KeyTypes, TypedKey};
 
 /// The memory for keys, in bytes.
 const MEMORY_BYTES_MAX: usize = 32 << 20;

@@ -9,6 +9,9 @@ mod run;
 
 use std::time::{Duration, Instant};
 
+use ringdove_client::{Acquisition, LeaseGrant, LeaseRenewal, RequestError};
+use ringdove_protocol::key::Key;
+
 use self::requests::{acquisition, acquisition_error, held_error, lease_error, lease_key};
 use crate::cli::args::{AcquireArgs, Common, Format, HeldArgs, LeaseArgs, LeaseCommand, LeaseName};
 use crate::cli::connection::connect;
@@ -16,8 +19,6 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::{self, key_command};
-use crate::client::{Acquisition, LeaseGrant, LeaseRenewal, RequestError};
-use crate::key::Key;
 
 /// Runs one of the commands on a lease.
 pub(crate) async fn lease(

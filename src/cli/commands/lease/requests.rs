@@ -2,6 +2,10 @@
 
 use std::time::Instant;
 
+use ringdove_client::{AcquireRequest, RequestError};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{CommandError, LeaseInfo};
+
 use crate::cli::args::{AcquireArgs, Common, LeaseName};
 use crate::cli::connection::{Client, connect_within, named_key};
 use crate::cli::error::{CliError, explained};
@@ -9,9 +13,6 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::{self, key_command};
 use crate::cli::requests::serial::serial_error;
-use crate::client::{AcquireRequest, RequestError};
-use crate::key::Key;
-use crate::wire::{CommandError, LeaseInfo};
 
 /// The key of a lease from the command line.
 pub(super) fn lease_key(name: &LeaseName) -> Result<Key, CliError> {

@@ -11,6 +11,9 @@ use std::io;
 use std::time::Duration;
 
 use futures_lite::future;
+use ringdove_client::{Acquisition, LeaseGuard, LeaseLoss, RequestError};
+use ringdove_io::rt;
+use ringdove_protocol::key::Key;
 
 use super::requests::{acquisition, acquisition_error, held_error, lease_key};
 use crate::cli::args::{Common, RunArgs};
@@ -21,9 +24,6 @@ use crate::cli::process::termination;
 use crate::cli::render::key_command;
 use crate::cli::supervisor::{self, Deadlines, Ending, Job, Moment, Orders, Report, Signals};
 use crate::cli::words::count;
-use crate::client::{Acquisition, LeaseGuard, LeaseLoss, RequestError};
-use crate::key::Key;
-use crate::rt;
 
 /// The variable in which the command finds the fencing number.
 const FENCE_VARIABLE: &str = "RINGDOVE_FENCE";

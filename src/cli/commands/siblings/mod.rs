@@ -2,6 +2,9 @@
 
 mod resolve;
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Answer, Consistency, Question};
+
 use self::resolve::resolve;
 use crate::cli::args::{Common, Format, KeyArgs, SiblingsArgs, SiblingsCommand};
 use crate::cli::connection::{connect, key_error, key_of, member_names, wrong_answer};
@@ -11,9 +14,7 @@ use crate::cli::output::Output;
 use crate::cli::render::{self, NumberedValues};
 use crate::cli::requests::past::{is_of, shown_ancestry};
 use crate::cli::requests::reads::{not_found, note_omitted, note_short, read_omitted};
-use crate::key::Key;
 use crate::merge::{Lists, merge_by_history};
-use crate::wire::{Answer, Consistency, Question};
 
 /// Runs a command about siblings.
 pub(crate) async fn siblings(

@@ -7,10 +7,11 @@ use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
+use ringdove_io::rt;
+
 use crate::cli::connection::with_port;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::rt;
 use crate::server::is_local;
 
 /// For how long an advertised name is looked up again before the start fails, and the pause

@@ -9,6 +9,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use ringdove_core::storage::StoreError;
+use ringdove_io::rt;
+use ringdove_protocol::shell;
 use serde::Serialize;
 
 use crate::cli::args::{Common, Format, StartArgs};
@@ -20,12 +23,9 @@ use crate::cli::output::redact::redacted;
 use crate::cli::render::json_line;
 use crate::cli::settings::Settings;
 use crate::cli::words::{count, list};
-use crate::rt;
 use crate::server::{
     Links, Node, NodeConfig, NodeOptions, OwnStatus, SECURE, StartError, SyncMode,
 };
-use crate::shell;
-use crate::storage::StoreError;
 
 /// The interval at which the node is polled until it serves.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -9,6 +9,8 @@ mod writes;
 use std::ffi::{OsStr, OsString};
 
 use bytes::Bytes;
+use ringdove_protocol::types::{Bound, Content, DataType, Range, Score};
+use ringdove_protocol::wire::{Command, Increment, Member};
 
 use self::reads::Reader;
 use self::writes::Writer;
@@ -20,8 +22,6 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::requests::writes::value_of;
-use crate::types::{Bound, Content, DataType, Range, Score};
-use crate::wire::{Command, Increment, Member};
 
 /// Runs a command for a counter.
 pub(crate) async fn counter(

@@ -1,6 +1,11 @@
 //! Sends the reads of counters and collections, and prints their results.
 
 use bytes::Bytes;
+use ringdove_client::{RequestError, Terms};
+use ringdove_core::storage::TypedValue;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{Content, DataType, Decimal};
+use ringdove_protocol::wire::{Command, CommandError, CommandResult};
 use serde::Serialize;
 
 use crate::cli::args::{Common, Format, TypedReadArgs};
@@ -13,11 +18,6 @@ use crate::cli::render::{key_command, key_text};
 use crate::cli::typed::lines::{MemberJson, answer_line, whole_line};
 use crate::cli::typed::{self, note_short, print_members};
 use crate::cli::words::preview;
-use crate::client::{RequestError, Terms};
-use crate::key::Key;
-use crate::storage::TypedValue;
-use crate::types::{Content, DataType, Decimal};
-use crate::wire::{Command, CommandError, CommandResult};
 
 /// A read of one key.
 pub(super) struct Reader<'a> {

@@ -1,6 +1,10 @@
 //! Sends the writes of counters and collections, and reports their outcome.
 
 use bytes::Bytes;
+use ringdove_client::Terms;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{Command, CommandResult, Increment, Member};
 use serde_json::json;
 
 use crate::cli::args::{Common, Format, TypedWriteArgs};
@@ -13,10 +17,6 @@ use crate::cli::render::bucket_hint;
 use crate::cli::typed::lines::{MemberJson, answer_line};
 use crate::cli::typed::{self, note_short};
 use crate::cli::words::{count, grouped};
-use crate::client::Terms;
-use crate::key::Key;
-use crate::types::DataType;
-use crate::wire::{Command, CommandResult, Increment, Member};
 
 /// A write of one key.
 pub(super) struct Writer<'a> {

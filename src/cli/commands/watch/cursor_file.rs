@@ -7,9 +7,10 @@ use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
+use ringdove_client::FeedCursor;
+
 use crate::cli::error::CliError;
 use crate::cli::input::expand_tilde;
-use crate::client::FeedCursor;
 
 /// The most that is read of the file. The longest cursor has less than a tenth of this.
 const READ_BYTES_MAX: u64 = 1 << 20;

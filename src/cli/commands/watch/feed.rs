@@ -4,6 +4,9 @@
 
 use std::ffi::OsStr;
 
+use ringdove_client::{Feed, FeedCursor, FeedEvent, RequestError};
+use ringdove_protocol::key::Key;
+
 use super::cursor_file::CursorFile;
 use super::progress::Progress;
 use crate::cli::args::{Common, Format, WatchArgs};
@@ -12,8 +15,6 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::{render, words};
-use crate::client::{Feed, FeedCursor, FeedEvent, RequestError};
-use crate::key::Key;
 
 /// Watches all keys with a prefix.
 pub(super) async fn watch_prefix(

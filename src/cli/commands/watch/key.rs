@@ -2,6 +2,10 @@
 
 use std::ffi::OsStr;
 
+use ringdove_client::{RequestError, Versioned, WatchRequest};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+
 use super::progress::Progress;
 use crate::cli::args::{Common, Format, WatchArgs};
 use crate::cli::connection::{Client, key_error, named_key};
@@ -10,9 +14,6 @@ use crate::cli::error::type_names::family;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
-use crate::client::{RequestError, Versioned, WatchRequest};
-use crate::key::Key;
-use crate::types::DataType;
 
 /// Watches one key.
 pub(super) async fn watch_key(

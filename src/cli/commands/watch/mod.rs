@@ -17,12 +17,12 @@ use std::os::fd::AsFd;
 use futures_lite::future;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use ringdove_io::rt;
 
 use crate::cli::args::{Common, WatchArgs};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::rt;
 
 /// [`watch`] on standard output. It also ends when the reader has gone, even if no key changes.
 pub(crate) async fn watch_while_read(

@@ -5,14 +5,15 @@
 
 use std::time::{Duration, Instant};
 
+use ringdove_client::RequestError;
+use ringdove_io::rt;
+
 use crate::cli::args::{Common, WatchArgs};
 use crate::cli::connection::{Client, connect_within};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::words::count;
-use crate::client::RequestError;
-use crate::rt;
 
 /// The pause after a reported failure. With a short `--timeout` the client would make none.
 const FAILURE_PAUSE: Duration = Duration::from_millis(100);

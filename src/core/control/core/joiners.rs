@@ -6,11 +6,12 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use ringdove_protocol::ring::{Away, Member, MemberNumber, NodeId, Ring, is_name};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
+
 use super::{Core, Phase};
 use crate::control::event::{Effect, Now};
-use crate::ring::{Away, Member, MemberNumber, NodeId, Ring, is_name};
-use crate::rules::{Rule, holds};
-use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
 
 /// How long a node counts as ready to join after it said so.
 pub(in crate::control) const JOINER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -3,13 +3,14 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
+use ringdove_protocol::ring::{NodeId, SLOTS};
+use ringdove_protocol::wire::control::{ControlMessage, RingId};
+use ringdove_protocol::wire::datagram::{ClusterSize, FoundingStage, Hello};
+
 use super::{Core, Phase, RingEvent};
 use crate::control::event::Effect;
 use crate::control::gossip::Membership;
 use crate::control::register::Output;
-use crate::ring::{NodeId, SLOTS};
-use crate::wire::control::{ControlMessage, RingId};
-use crate::wire::datagram::{ClusterSize, FoundingStage, Hello};
 
 impl Core {
     /// Carries out the outputs of the register, and has its new state saved.

@@ -15,6 +15,11 @@ use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
+use ringdove_protocol::ring::{MemberNumber, NodeId, Ring};
+use ringdove_protocol::timeouts::TimeoutFactor;
+use ringdove_protocol::wire::RecoveryState;
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::gossip::{DiskSpace, DiskState};
 
 use super::event::{Effect, Now, Secrecy};
 use super::founding::Founding;
@@ -27,11 +32,6 @@ use super::register::{Register, quorum};
 use super::ring_analysis::progress_estimate::ProgressEstimate;
 use super::ring_analysis::step_times::StepTimes;
 use super::state::{ControlConfig, ControlState};
-use crate::ring::{MemberNumber, NodeId, Ring};
-use crate::timeouts::TimeoutFactor;
-use crate::wire::RecoveryState;
-use crate::wire::control::ControlMessage;
-use crate::wire::gossip::{DiskSpace, DiskState};
 
 use joiners::Joiner;
 use persist::PersistState;

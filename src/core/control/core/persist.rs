@@ -12,14 +12,14 @@ use std::hash::Hasher;
 use std::time::Duration;
 
 use rand::RngExt;
+use ringdove_protocol::causality::Secret;
+use ringdove_protocol::ring::NodeId;
 use siphasher::sip128::{Hasher128, SipHasher24 as SipHasher128};
 
 use super::{Core, Phase};
-use crate::causality::Secret;
 use crate::control::event::{Effect, Now};
 use crate::control::founding::{Founding, Pending};
 use crate::control::register::{Kept, Register};
-use crate::ring::NodeId;
 
 /// How often a state that the disk refused is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);

@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rand::RngExt;
+use ringdove_protocol::ring::{Ring, View};
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::gossip::DiskState;
 
 use super::{Core, PULL_INTERVAL, Phase};
 use crate::control::event::Effect;
@@ -11,9 +14,6 @@ use crate::control::founding::{Founding, Pending};
 use crate::control::gossip::{LocalMember, Membership};
 use crate::control::local_node::notice::codes;
 use crate::control::state::proposal::Proposal;
-use crate::ring::{Ring, View};
-use crate::wire::control::ControlMessage;
-use crate::wire::gossip::DiskState;
 
 impl Core {
     /// Puts a ring in force, and returns the one before it.

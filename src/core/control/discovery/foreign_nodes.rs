@@ -13,11 +13,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use ringdove_protocol::wire::datagram::{FoundingStage, Hello};
+
 use crate::control::core::{Core, Phase};
 use crate::control::event::{Dialled, Effect, Now};
 use crate::control::gossip::Membership;
 use crate::control::problems::{ClusterSeen, Problem, Subject};
-use crate::wire::datagram::{FoundingStage, Hello};
 
 /// The most nodes that are remembered.
 const MAX_NODES: usize = 64;

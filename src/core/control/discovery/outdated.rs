@@ -10,11 +10,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use ringdove_protocol::ring::NodeId;
+use ringdove_protocol::wire::datagram::{Datagram, FounderInfo, FoundingStage, Hello};
+
 use crate::control::core::{Core, Phase};
 use crate::control::event::{Effect, Now};
 use crate::control::problems::{Found, Problem, Subject};
-use crate::ring::NodeId;
-use crate::wire::datagram::{Datagram, FounderInfo, FoundingStage, Hello};
 
 /// The most nodes that are remembered.
 const MAX_NODES: usize = 64;

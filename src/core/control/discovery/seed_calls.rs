@@ -13,12 +13,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::seq::IndexedRandom;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::datagram::{Hello, SoughtMember};
 
 use crate::control::core::{Core, Phase};
 use crate::control::event::{Effect, Now};
 use crate::control::gossip::{Membership, RemoteMember};
-use crate::rules::{Rule, holds};
-use crate::wire::datagram::{Hello, SoughtMember};
 
 /// The time between two rounds.
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);

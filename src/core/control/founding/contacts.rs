@@ -14,11 +14,11 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
+use ringdove_protocol::ring::NodeId;
+use ringdove_protocol::wire::datagram::{FoundingStage, Hello, SoughtMember};
 
 use crate::control::event::{Effect, Now};
 use crate::control::local_node::LocalNode;
-use crate::ring::NodeId;
-use crate::wire::datagram::{FoundingStage, Hello, SoughtMember};
 
 /// How often all addresses are asked, with jitter of a quarter.
 const ROUND_INTERVAL: Duration = Duration::from_millis(400);

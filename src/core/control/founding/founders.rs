@@ -12,14 +12,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use ringdove_protocol::ring::{ClusterId, NodeId};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
+
 use super::contacts::{Contacts, validity_cutoff};
 use crate::control::event::Now;
 use crate::control::local_node::LocalNode;
 use crate::control::local_node::seeds::Lookup;
 use crate::control::state::proposal::Proposal;
-use crate::ring::{ClusterId, NodeId};
-use crate::rules::{Rule, holds};
-use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
 
 /// Something that keeps a node from founding or joining a cluster.
 #[derive(Debug)]

@@ -33,14 +33,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
+use ringdove_protocol::ring::{ClusterId, NodeId, Ring};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::datagram::{FounderInfo, FoundingStage, Hello};
 
 use super::event::{Effect, Now};
 use super::local_node::LocalNode;
 use super::state::ControlState;
 use super::state::proposal::Proposal;
-use crate::ring::{ClusterId, NodeId, Ring};
-use crate::rules::{Rule, holds};
-use crate::wire::datagram::{FounderInfo, FoundingStage, Hello};
 use contacts::{Contacts, validity_cutoff};
 use founders::{Obstacle, Survey};
 pub(super) use waiting::{Waiting, cluster_name};

@@ -6,12 +6,13 @@
 
 use std::net::SocketAddr;
 
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
+
 use super::founders::{Obstacle, Survey};
 use crate::control::event::Dialled;
 use crate::control::gossip::MISSING_AFTER;
 use crate::control::local_node::seeds::Lookup;
-use crate::shell;
-use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
 
 /// The most seeds, addresses of one seed, and obstacles that a message lists.
 const MAX_SHOWN: usize = 12;

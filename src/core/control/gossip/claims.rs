@@ -10,13 +10,14 @@
 //!
 //! `detector` finds the members that are silent.
 
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::gossip::{
+    Claim, ContactInfo, Digest, MAX_ACCUSERS, MemberDetails, MemberState, News,
+};
+
 use super::fingerprints::fingerprint_of;
 use super::{Membership, detector};
 use crate::control::event::{Effect, Now};
-use crate::ring::MemberNumber;
-use crate::wire::gossip::{
-    Claim, ContactInfo, Digest, MAX_ACCUSERS, MemberDetails, MemberState, News,
-};
 
 /// Where an update came from, which decides whether it is gossiped on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -17,8 +17,9 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::MemberNumber;
+
 use crate::control::event::Now;
-use crate::ring::MemberNumber;
 
 /// Clocks agree unless they certainly differ by more than this many milliseconds.
 pub const CLOCK_TOLERANCE_MS: u64 = 1000;

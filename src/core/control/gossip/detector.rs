@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::seq::SliceRandom;
+use ringdove_protocol::ring::MemberNumber;
 use siphasher::sip::SipHasher24;
 
 use super::cluster_time::{Reading, origin_of};
@@ -28,9 +29,8 @@ use super::local_member::ProbeTarget;
 use super::remote_member::ClockOffset;
 use super::{Ignored, Membership};
 use crate::control::event::{Effect, Now};
-use crate::ring::MemberNumber;
 
-use crate::wire::gossip::{Heartbeat, LatestProbe, MAX_ACCUSERS, MemberState};
+use ringdove_protocol::wire::gossip::{Heartbeat, LatestProbe, MAX_ACCUSERS, MemberState};
 
 /// The time between two probes. It is the length of the first round of an inquiry.
 const PROBE_PERIOD: Duration = FIRST_ROUND;

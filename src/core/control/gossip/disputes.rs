@@ -12,12 +12,13 @@
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::gossip::{Claim, MemberState};
+
 use super::Membership;
 use super::detector::MIN_SUSPICION_TIMEOUT;
 use crate::control::event::{Effect, Now};
-use crate::ring::MemberNumber;
-use crate::rules::{Rule, holds};
-use crate::wire::gossip::{Claim, MemberState};
 
 /// How long a member has to refute a disputed claim.
 const DISPUTE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -3,8 +3,8 @@
 //! Invariant: the hashes depend only on what is known, not on the order in which it was learnt.
 //! `reconcile` resolves differences.
 
-use crate::ring::MemberNumber;
-use crate::wire::gossip::{BUCKETS, Digest, FactVersion};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::gossip::{BUCKETS, Digest, FactVersion};
 
 /// One hash for each bucket of members.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,8 +65,9 @@ fn mix(word: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::wire::gossip::{Claim, MemberState};
+
     use super::*;
-    use crate::wire::gossip::{Claim, MemberState};
 
     /// Any difference in what is known of a member changes its hash, and that of its bucket.
     #[test]

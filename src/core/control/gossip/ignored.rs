@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use ringdove_protocol::ring::{NodeId, Ring, is_name};
+use ringdove_protocol::wire::datagram::Datagram;
+
 use super::Ignored;
 use crate::control::event::{Effect, Now};
-use crate::ring::{NodeId, Ring, is_name};
-use crate::wire::datagram::Datagram;
 
 /// For how long ignored datagrams are reported after the last one.
 pub(super) const RECENT: Duration = Duration::from_secs(60);

@@ -21,12 +21,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::RngExt;
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::gossip::IndirectProbe;
 
 use super::local_member::ProbeTarget;
 use super::{Membership, RemoteMember};
 use crate::control::event::{Effect, Now};
-use crate::ring::MemberNumber;
-use crate::wire::gossip::IndirectProbe;
 
 /// The shortest and the longest wait for an ack before relays are asked.
 const MIN_PROBE_TIMEOUT: Duration = Duration::from_millis(50);

@@ -16,12 +16,13 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
 
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::timeouts::TimeoutFactor;
+use ringdove_protocol::wire::CheckId;
+
 use super::RemoteMember;
 use super::stalls::RECOVERY_TIME;
 use crate::control::event::{Effect, Now};
-use crate::ring::MemberNumber;
-use crate::timeouts::TimeoutFactor;
-use crate::wire::CheckId;
 
 /// The time between two checks of this node, and between the repetitions of one that has no answer.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

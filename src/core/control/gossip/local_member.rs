@@ -7,22 +7,22 @@
 //!
 //! Invariants: every datagram to a member that is claimed to be anything but alive carries that
 //! claim, so the member can refute it as early as possible. No datagram is longer than
-//! [`MAX_DATAGRAM`](crate::wire::datagram::MAX_DATAGRAM). `detector` and `reconcile` decide when to
+//! [`MAX_DATAGRAM`](ringdove_protocol::wire::datagram::MAX_DATAGRAM). `detector` and `reconcile` decide when to
 //! send.
 
 use std::net::SocketAddr;
 
 use rand::seq::SliceRandom;
-
-use super::{Membership, rumours};
-use crate::control::event::Effect;
-use crate::ring::{Epoch, MemberNumber, NodeId};
-use crate::wire::datagram::Datagram;
-use crate::wire::gossip::{
+use ringdove_protocol::ring::{Epoch, MemberNumber, NodeId};
+use ringdove_protocol::wire::datagram::Datagram;
+use ringdove_protocol::wire::gossip::{
     BODY_BYTES, Claim, ContactInfo, Digest, DiskSpace, DiskState, FactVersion, Gossip,
     GossipHeader, Heartbeat, IndirectProbe, LatestProbe, MemberDetails, MemberState, News,
     NoticeCode, Protocols, StallCause, heartbeat_bytes,
 };
+
+use super::{Membership, rumours};
+use crate::control::event::Effect;
 
 /// What this node says of itself.
 #[derive(Debug)]

@@ -55,12 +55,12 @@ use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
+use ringdove_protocol::ring::{MemberNumber, NodeId, Ring};
+use ringdove_protocol::wire::datagram::Datagram;
+use ringdove_protocol::wire::gossip::{Claim, GossipHeader, News};
 
 use super::event::{Effect, Now, Route};
 use super::state::Moved;
-use crate::ring::{MemberNumber, NodeId, Ring};
-use crate::wire::datagram::Datagram;
-use crate::wire::gossip::{Claim, GossipHeader, News};
 use claims::Source;
 pub use cluster_time::CLOCK_TOLERANCE_MS;
 use cluster_time::ClusterTime;
@@ -74,7 +74,7 @@ use rumours::Rumours;
 use view::PublishedView;
 pub(super) use view::two_rings;
 
-use crate::timeouts::TimeoutFactor;
+use ringdove_protocol::timeouts::TimeoutFactor;
 
 /// How often an outdated process of a member is told of the later one.
 const CORRECTION_INTERVAL: Duration = Duration::from_secs(1);

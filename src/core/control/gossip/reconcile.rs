@@ -15,16 +15,16 @@
 use std::time::Duration;
 
 use rand::RngExt;
+use ringdove_protocol::ring::{MemberNumber, NodeId};
+use ringdove_protocol::wire::datagram::Datagram;
+use ringdove_protocol::wire::gossip::{
+    self, BucketHashes, Digest, Digests, Gossip, GossipHeader, MemberState, News, Pull,
+};
 
 use super::claims::Source;
 use super::fingerprints::bucket;
 use super::{Membership, rumours};
 use crate::control::event::{Effect, Now};
-use crate::ring::{MemberNumber, NodeId};
-use crate::wire::datagram::Datagram;
-use crate::wire::gossip::{
-    self, BucketHashes, Digest, Digests, Gossip, GossipHeader, MemberState, News, Pull,
-};
 
 /// How often a comparison is asked for while fingerprints differ.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(1);

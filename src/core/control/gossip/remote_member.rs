@@ -7,14 +7,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::Ignored;
-use crate::control::event::Now;
-use crate::control::state::Moved;
-use crate::ring::{Epoch, Member, MemberNumber, NodeId};
-use crate::wire::gossip::{
+use ringdove_protocol::ring::{Epoch, Member, MemberNumber, NodeId};
+use ringdove_protocol::wire::gossip::{
     Claim, ContactInfo, Digest, DiskSpace, FactVersion, GossipHeader, Heartbeat, MemberDetails,
     MemberState, NoticeCode, Protocols, StallCause,
 };
+
+use super::Ignored;
+use crate::control::event::Now;
+use crate::control::state::Moved;
 
 /// For how long datagrams from before a member's restart may still arrive after it.
 const MAX_DATAGRAM_DELAY: Duration = Duration::from_secs(5);

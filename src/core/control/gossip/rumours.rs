@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::ring::MemberNumber;
-use crate::wire::gossip::News;
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::gossip::News;
 
 /// How often rumours are sent, while there are any.
 pub(super) const GOSSIP_INTERVAL: Duration = Duration::from_millis(100);
@@ -92,8 +92,9 @@ pub(super) fn retransmit_limit(members: usize) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::wire::gossip::Claim;
+
     use super::*;
-    use crate::wire::gossip::Claim;
 
     fn news(of: MemberNumber) -> Option<News> {
         let claim = Claim::alive(1, 0);

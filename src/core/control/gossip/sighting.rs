@@ -1,8 +1,9 @@
 //! What a member tells a node that asks whether a certain member still runs.
 
+use ringdove_protocol::wire::datagram::{Sighting, SoughtMember};
+
 use super::{Membership, RemoteMember};
 use crate::control::event::Now;
-use crate::wire::datagram::{Sighting, SoughtMember};
 
 impl Membership {
     /// What this member knows of the sought one, or of members that have taken over its name.

@@ -11,12 +11,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::gossip::StallCause;
+
 use super::watchdog::Watchdog;
 use super::{Membership, RemoteMember};
 use crate::control::event::{Effect, Now};
-use crate::ring::MemberNumber;
-use crate::rules::{Rule, holds};
-use crate::wire::gossip::StallCause;
 
 /// For how long a member must have worked before it no longer counts as stalled. A slow disk finishes an
 /// operation now and then, and must not draw requests back each time.

@@ -6,10 +6,11 @@ mod probing;
 mod spreading;
 mod world;
 
+use ringdove_protocol::causality::Secret;
+use ringdove_protocol::ring::{ClusterId, Epoch, Member, Settings, found};
+use ringdove_protocol::wire::gossip::{DiskState, Gossip, Heartbeat, MemberState};
+
 use super::*;
-use crate::causality::Secret;
-use crate::ring::{ClusterId, Epoch, Member, Settings, found};
-use crate::wire::gossip::{DiskState, Gossip, Heartbeat, MemberState};
 
 /// A ring whose members are derived from their numbers.
 fn ring(epoch: u32, numbers: impl IntoIterator<Item = u16>) -> Ring {
@@ -193,9 +194,10 @@ fn rings_are_compared_when_something_has_changed() {
         rings.map(|(id, epoch, ring)| ((id.0 >> 64) as u16, epoch.0, ring)).collect::<Vec<_>>()
     };
     let place = |of: u16| {
-        let stamp = crate::wire::gossip::FactVersion { boot: 3, version: 1 };
+        let stamp = ringdove_protocol::wire::gossip::FactVersion { boot: 3, version: 1 };
         let addr = ([10, 0, 0, of as u8], 7400).into();
-        let essentials = Some(crate::wire::gossip::ContactInfo { stamp, addr, shards: 4 });
+        let essentials =
+            Some(ringdove_protocol::wire::gossip::ContactInfo { stamp, addr, shards: 4 });
         News { contact: essentials, ..alive(of) }
     };
     assert_eq!(told(&mut members), [], "no member is up");
@@ -212,8 +214,8 @@ fn rings_are_compared_when_something_has_changed() {
     assert_eq!(members.newer_ring(), Some(MemberNumber(2)));
     members.adopt(Arc::new(ring(2, [1, 2, 3])), Duration::ZERO);
     assert_eq!(told(&mut members), [(2, 2, next), (3, 0, 0)], "another ring of the same epoch");
-    let details = crate::wire::gossip::MemberDetails {
-        stamp: crate::wire::gossip::FactVersion { boot: 3, version: 2 },
+    let details = ringdove_protocol::wire::gossip::MemberDetails {
+        stamp: ringdove_protocol::wire::gossip::FactVersion { boot: 3, version: 2 },
         name: "n3".to_owned(),
         epoch: Epoch(2),
         ring: 7,

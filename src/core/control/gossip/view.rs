@@ -13,11 +13,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringdove_protocol::ring::{Epoch, Liveness as Opinion, MemberNumber, NodeId, Peer, Ring, View};
+use ringdove_protocol::wire::gossip::{DiskSpace, DiskState, MemberState};
+
 use super::{Membership, RemoteMember};
 use crate::control::event::{Effect, Now, Route};
 use crate::control::state::Moved;
-use crate::ring::{Epoch, Liveness as Opinion, MemberNumber, NodeId, Peer, Ring, View};
-use crate::wire::gossip::{DiskSpace, DiskState, MemberState};
 
 /// The least time between two views that gossip causes, because a view is as long as the ring.
 /// Events on this node itself are published at once.

@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::wire::gossip::StallCause;
+use ringdove_protocol::wire::gossip::StallCause;
 
 /// An operation is slow after half of the default timeout of a request, because a write may have to wait
 /// for the fsync in progress and then for its own.

@@ -32,16 +32,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Duration;
 
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::ring::steps::{Verdict, retire_actors};
+use ringdove_protocol::ring::{Away, MemberNumber, NodeId, Ring};
+use ringdove_protocol::wire::control::ControlMessage;
+
 use super::leadership::Leadership;
-use crate::causality::Actor;
 use crate::control::core::{Core, Phase};
 use crate::control::event::{Effect, Now};
 use crate::control::gossip::Membership;
 use crate::control::problems::{Diagnosis, Found, Problem, RetirementBlocker, Subject};
 use crate::control::register::Output;
-use crate::ring::steps::{Verdict, retire_actors};
-use crate::ring::{Away, MemberNumber, NodeId, Ring};
-use crate::wire::control::ControlMessage;
 
 /// How often the actor IDs that are not listed yet are reported to the leader again.
 const REPORT_INTERVAL: Duration = Duration::from_secs(300);

@@ -17,6 +17,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use rand::RngExt;
+use ringdove_protocol::ring::steps::{RingChange, SettingChange, apply_changes};
+use ringdove_protocol::ring::{Epoch, Member, MemberNumber, NodeId, Ring};
+use ringdove_protocol::wire::control::{ChangeRequest, ControlMessage};
+use ringdove_protocol::wire::{ChangeOutcome, FailureReason, ProposedChange, RingRequest};
 
 use super::leadership::{Leadership, NoLeader};
 use super::planning::{all_changes, basis, by_id, check_features, check_preconditions};
@@ -24,10 +28,6 @@ use crate::control::core::{Core, Phase};
 use crate::control::event::{Effect, Now, Outcome};
 use crate::control::gossip::{Membership, RemoteMember};
 use crate::control::register::Output;
-use crate::ring::steps::{RingChange, SettingChange, apply_changes};
-use crate::ring::{Epoch, Member, MemberNumber, NodeId, Ring};
-use crate::wire::control::{ChangeRequest, ControlMessage};
-use crate::wire::{ChangeOutcome, FailureReason, ProposedChange, RingRequest};
 
 /// The longest that a client waits. It allows for a leader that has just died: the others must
 /// notice, the next leader waits for it to return, and the new ring must reach the members' disks.

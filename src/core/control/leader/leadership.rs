@@ -13,11 +13,12 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::gossip::StallCause;
+
 use crate::control::core::{Core, Phase};
 use crate::control::event::{Effect, Now};
 use crate::control::gossip::RemoteMember;
-use crate::ring::MemberNumber;
-use crate::wire::gossip::StallCause;
 
 /// How long a member must have been the candidate before it leads, if an older member is down or
 /// skipped.

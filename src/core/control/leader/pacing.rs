@@ -9,8 +9,9 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::steps::Limits;
+
 use crate::control::event::Now;
-use crate::ring::steps::Limits;
 
 /// The least time between two rings.
 const RING_INTERVAL: Duration = Duration::from_millis(200);

@@ -5,16 +5,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::ring::{Member, MemberNumber, Ring};
+use ringdove_protocol::wire::gossip::DiskSpace;
+use ringdove_protocol::wire::{PlanWarning, literal};
+
 use crate::control::ring_analysis::breakage::{
     Orphans, at_rest, broken_policies, orphans, overweight, small_disks,
 };
 use crate::control::ring_analysis::member_names::{listed, name};
 use crate::control::ring_analysis::shares::{percent, slots_where};
 use crate::control::ring_analysis::zones::{short_groups, zones_without_copies};
-use crate::ring::{Member, MemberNumber, Ring};
 use crate::units::size;
-use crate::wire::gossip::DiskSpace;
-use crate::wire::{PlanWarning, literal};
 
 /// A change that leads from `ring` to `planned`, and in the end to `last`.
 pub(super) struct Forecast<'a> {

@@ -6,6 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
 
+use ringdove_protocol::pack::pack;
+use ringdove_protocol::ring::preview::{Link, Preview, Share, after_handover, preview_phases};
+use ringdove_protocol::ring::steps::{Newcomer, RingChange, SettingChange, apply_changes};
+use ringdove_protocol::ring::{Change, MemberNumber, NodeId, Partition, Ring};
+use ringdove_protocol::wire::gossip::DiskSpace;
+use ringdove_protocol::wire::{
+    ChangePlan, ChangeSet, ClusterRequest, FailureReason, PlanInfo, PlannedLink, PlannedMember,
+    ProposedChange, Request, Requirement, RingRequest, literal,
+};
 use siphasher::sip::SipHasher24;
 
 use super::plan_warnings::{Forecast, warnings};
@@ -13,15 +22,6 @@ use crate::control::Control;
 use crate::control::core::{Core, Phase};
 use crate::control::register::forced;
 use crate::control::ring_analysis::zones::final_zone;
-use crate::pack::pack;
-use crate::ring::preview::{Link, Preview, Share, after_handover, preview_phases};
-use crate::ring::steps::{Newcomer, RingChange, SettingChange, apply_changes};
-use crate::ring::{Change, MemberNumber, NodeId, Partition, Ring};
-use crate::wire::gossip::DiskSpace;
-use crate::wire::{
-    ChangePlan, ChangeSet, ClusterRequest, FailureReason, PlanInfo, PlannedLink, PlannedMember,
-    ProposedChange, Request, Requirement, RingRequest, literal,
-};
 
 /// The most changes in one plan.
 const MAX_CHANGES: usize = 1000;
@@ -471,10 +471,11 @@ fn shown(
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::causality::Secret;
+    use ringdove_protocol::ring::steps::{Limits, Progress, advance};
+    use ringdove_protocol::ring::{ClusterId, Epoch, Member, Settings, found};
+
     use super::*;
-    use crate::causality::Secret;
-    use crate::ring::steps::{Limits, Progress, advance};
-    use crate::ring::{ClusterId, Epoch, Member, Settings, found};
 
     #[test]
     fn what_moves_is_said_by_member() {

@@ -12,6 +12,13 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::seq::IndexedRandom;
+use ringdove_protocol::ring::steps::{
+    self, Limits, Newcomer, Progress, Refused, Report, RingChange, advance, advance_preparation,
+    apply_changes, plan_around, record_restores, rename,
+};
+use ringdove_protocol::ring::{MemberNumber, Ring};
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::datagram::FounderInfo;
 
 use super::actor_gc::ActorGc;
 use super::change_requests::ChangeRequests;
@@ -22,13 +29,6 @@ use crate::control::core::{Core, JOINER_TIMEOUT, PULL_INTERVAL, Phase, describe_
 use crate::control::event::{Effect, Now};
 use crate::control::register::{Output, quorum};
 use crate::control::ring_analysis::zones::final_zone;
-use crate::ring::steps::{
-    self, Limits, Newcomer, Progress, Refused, Report, RingChange, advance, advance_preparation,
-    apply_changes, plan_around, record_restores, rename,
-};
-use crate::ring::{MemberNumber, Ring};
-use crate::wire::control::ControlMessage;
-use crate::wire::datagram::FounderInfo;
 
 /// The range, in seconds, from which the timeout of a Paxos attempt is drawn. Disks may be slow, so
 /// the timeout doubles with each attempt, up to `MAX_RETRY_DOUBLINGS` times.

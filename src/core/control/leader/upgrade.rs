@@ -15,15 +15,16 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::ring::{Feature, MemberNumber, Ring};
+use ringdove_protocol::wire::PROTOCOL_MAX;
+use ringdove_protocol::wire::gossip::Protocols;
+
 use super::leadership::Leadership;
 use crate::control::core::{Core, Phase};
 use crate::control::event::Effect;
 use crate::control::gossip::Membership;
 use crate::control::problems::{Found, Holdback, Problem, Subject};
 use crate::control::register::successor;
-use crate::ring::{Feature, MemberNumber, Ring};
-use crate::wire::PROTOCOL_MAX;
-use crate::wire::gossip::Protocols;
 
 /// How many members the leader probes at a time to learn their offer or commitment.
 const PROBED_AT_ONCE: usize = 16;

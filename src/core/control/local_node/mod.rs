@@ -10,22 +10,23 @@ pub(super) mod seeds;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use ringdove_protocol::ring::Ring;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::PROTOCOL_MAX;
+use ringdove_protocol::wire::datagram::{
+    Expectation, FounderInfo, FoundingStage, Hello, MAX_SEEDS_SHOWN, NodeHistory, Sighting,
+};
+use ringdove_protocol::wire::gossip::Protocols;
+
 use super::event::{Dialled, Now};
 use super::ring_analysis::member_names::command_name;
 use super::ring_analysis::zones::final_zone;
 use super::state::proposal::seeds_hash;
 use super::state::{ControlConfig, ControlState};
-use crate::ring::Ring;
-use crate::rules::{Rule, holds};
-use crate::shell;
-use crate::wire::PROTOCOL_MAX;
-use crate::wire::datagram::{
-    Expectation, FounderInfo, FoundingStage, Hello, MAX_SEEDS_SHOWN, NodeHistory, Sighting,
-};
-use crate::wire::gossip::Protocols;
 use seeds::Seeds;
 
-use crate::timeouts::TimeoutFactor;
+use ringdove_protocol::timeouts::TimeoutFactor;
 
 /// The node, as its control machine knows it.
 #[derive(Debug)]

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::wire::gossip::{MAX_NOTICE_CODE, MAX_NOTICES, NoticeCode};
+use ringdove_protocol::wire::gossip::{MAX_NOTICE_CODE, MAX_NOTICES, NoticeCode};
 
 /// How severe a problem is. Heartbeats encode it as its index in this list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

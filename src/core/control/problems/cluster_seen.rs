@@ -4,10 +4,11 @@
 
 use std::net::SocketAddr;
 
+use ringdove_protocol::ring::ClusterId;
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::datagram::{ClusterSize, Hello};
+
 use crate::control::ring_analysis::member_names::counted;
-use crate::ring::ClusterId;
-use crate::shell;
-use crate::wire::datagram::{ClusterSize, Hello};
 
 /// A cluster, as one of its members describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,6 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use ringdove_protocol::ring::planner::ideal;
+use ringdove_protocol::ring::preview::shares_zone;
+use ringdove_protocol::ring::{Member, MemberNumber, NodeId, Partition, Ring};
+use ringdove_protocol::wire::datagram::JoinRefusal;
+use ringdove_protocol::wire::gossip::MemberState;
+
 use super::kinds::{Problem, Rejoin};
 use super::recovery_advice::RecoveryAdvice;
 use super::{Found, Subject};
@@ -17,11 +23,6 @@ use crate::control::register::quorum;
 use crate::control::ring_analysis::member_names;
 use crate::control::ring_analysis::shares::{has_little, is_staged, shares};
 use crate::control::ring_analysis::zones::wanted_by_group;
-use crate::ring::planner::ideal;
-use crate::ring::preview::shares_zone;
-use crate::ring::{Member, MemberNumber, NodeId, Partition, Ring};
-use crate::wire::datagram::JoinRefusal;
-use crate::wire::gossip::MemberState;
 
 /// The facts to examine.
 pub(in crate::control) struct Diagnosis<'a> {

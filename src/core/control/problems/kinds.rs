@@ -5,14 +5,15 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use ringdove_protocol::ring::{Copies, Epoch, Feature};
+use ringdove_protocol::wire::datagram::JoinRefusal;
+use ringdove_protocol::wire::gossip::{DiskState, StallCause};
+
 use super::cluster_seen::ClusterSeen;
 use super::recovery_advice::RecoveryAdvice;
 use crate::control::founding::Waiting;
 use crate::control::local_node::notice::{Notice, Severity};
 use crate::control::register::Fork;
-use crate::ring::{Copies, Epoch, Feature};
-use crate::wire::datagram::JoinRefusal;
-use crate::wire::gossip::{DiskState, StallCause};
 
 /// Something that is wrong, or that takes time. Members are given by their display names.
 #[derive(Debug, Clone, PartialEq, Eq)]

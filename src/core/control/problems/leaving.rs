@@ -2,11 +2,12 @@
 //!
 //! Invariant: each problem says how it ends. `ring::steps` decides when a member may be removed.
 
+use ringdove_protocol::ring::{Away, MemberNumber, Partition};
+
 use super::diagnosis::Diagnosis;
 use super::kinds::Problem;
 use super::{Found, Subject};
 use crate::control::register::quorum;
-use crate::ring::{Away, MemberNumber, Partition};
 
 impl Diagnosis<'_> {
     /// Reports a leaving member that answers and has no partitions left, with what still keeps it.

@@ -4,11 +4,12 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::Feature;
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::PROTOCOL_MAX;
+
 use super::kinds::{Holdback, Problem};
 use crate::control::ring_analysis::member_names::listed;
-use crate::ring::Feature;
-use crate::shell;
-use crate::wire::PROTOCOL_MAX;
 
 /// The fact, the effect and the remedy of a problem; `None` if its text is not in this module.
 pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {

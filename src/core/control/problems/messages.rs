@@ -4,11 +4,12 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::gossip::DiskState;
+
 use super::kinds::{Problem, Rejoin, RetirementBlocker, Stall};
 use crate::control::gossip::two_rings;
 use crate::control::ring_analysis::member_names::{counted, listed};
-use crate::shell;
-use crate::wire::gossip::DiskState;
 
 const ALL_MEMBERS_NEEDED: &str = "Start the members that are down, or remove them from the ring.";
 

@@ -31,10 +31,11 @@ pub(super) use diagnosis::Diagnosis;
 pub(super) use kinds::{Holdback, Problem, RetirementBlocker};
 pub use messages::SECURE;
 
+use ringdove_protocol::ring::{MemberNumber, Ring};
+use ringdove_protocol::wire::Finding;
+
 use super::event::Now;
 use super::ring_analysis::member_names::name;
-use crate::ring::{MemberNumber, Ring};
-use crate::wire::Finding;
 
 /// What a problem is about.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

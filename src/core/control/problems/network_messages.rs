@@ -2,9 +2,10 @@
 //!
 //! The texts of all other problems are in `messages`, `member_messages` and `zone_messages`.
 
+use ringdove_protocol::wire::datagram::JoinRefusal;
+
 use super::kinds::Problem;
 use crate::control::founding::cluster_name;
-use crate::wire::datagram::JoinRefusal;
 
 /// The fact, the effect and the remedy of a problem; `None` if its text is not in this module.
 pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {

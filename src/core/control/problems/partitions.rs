@@ -8,12 +8,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::ring::{Change, MemberNumber, Partition};
+
 use super::diagnosis::Diagnosis;
 use super::kinds::{Problem, Stall};
 use super::{Found, Subject};
 use crate::control::event::Now;
 use crate::control::ring_analysis::step_times::StepTimes;
-use crate::ring::{Change, MemberNumber, Partition};
 
 /// What a partition waits for.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -212,7 +213,7 @@ impl Diagnosis<'_> {
     fn passes_on(&self, at: &Partition) -> Option<Wait> {
         let (incoming, _) = at.settling()?;
         self.ring.member(incoming).filter(|member| member.leaving)?;
-        let could = |it: &&crate::ring::Member| {
+        let could = |it: &&ringdove_protocol::ring::Member| {
             let is_near = self.ring.group_of(it.number) == self.ring.group_of(incoming);
             self.is_up(it.number)
                 && self.ring.may_hold(it)

@@ -7,8 +7,9 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use ringdove_protocol::ring::{MemberNumber, NodeId, Ring};
+
 use crate::control::ring_analysis::member_names::{command_name, name};
-use crate::ring::{MemberNumber, NodeId, Ring};
 
 /// What can be done about members that are down.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

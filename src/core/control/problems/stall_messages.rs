@@ -1,7 +1,8 @@
 //! The texts of problems about members that answer heartbeats, but do not store writes in time.
 
+use ringdove_protocol::wire::gossip::StallCause;
+
 use super::kinds::Problem;
-use crate::wire::gossip::StallCause;
 
 /// The fact, the effect and the remedy of a problem; `None` if its text is not in this module.
 pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {

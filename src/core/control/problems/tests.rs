@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use ringdove_protocol::ring::{ClusterId, Copies, Epoch, Feature, NodeId};
+use ringdove_protocol::wire::datagram::{ClusterSize, JoinRefusal};
+use ringdove_protocol::wire::gossip::{DiskState, StallCause};
+
 use super::cluster_seen::ClusterSeen;
 use super::kinds::{Holdback, Problem, Rejoin, RetirementBlocker, Stall};
 use super::recovery_advice::RecoveryAdvice;
 use crate::control::founding::Waiting;
 use crate::control::local_node::notice::Severity;
-use crate::ring::{ClusterId, Copies, Epoch, Feature, NodeId};
-use crate::wire::datagram::{ClusterSize, JoinRefusal};
-use crate::wire::gossip::{DiskState, StallCause};
 
 /// The most words of a fact, an effect and a remedy.
 const WORDS: usize = 20;

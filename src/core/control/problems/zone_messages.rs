@@ -2,10 +2,11 @@
 //!
 //! The texts of all other problems are in `messages` and `member_messages`.
 
+use ringdove_protocol::ring::Copies;
+use ringdove_protocol::shell;
+
 use super::kinds::Problem;
 use crate::control::ring_analysis::member_names::listed;
-use crate::ring::Copies;
-use crate::shell;
 
 /// The fact, the effect and the remedy of a problem; `None` if its text is not in this module.
 pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {

@@ -4,12 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::ring::{COPIES_MAX, Copies, Member, Settings};
+
 use super::diagnosis::Diagnosis;
 use super::kinds::Problem;
 use super::{Found, Subject};
 use crate::control::ring_analysis::member_names::command_name;
 use crate::control::ring_analysis::zones::{groups, short_groups, zones_without_copies};
-use crate::ring::{COPIES_MAX, Copies, Member, Settings};
 
 impl Diagnosis<'_> {
     /// Reports unfinished changes of copies and zones, zones with too few members, and members

@@ -7,10 +7,10 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use rand::{Rng, RngExt};
+use ringdove_protocol::ring::{ClusterId, Epoch, Member, MemberNumber, SLOTS, Settings, found};
 
 use crate::control::register::highest;
 use crate::control::state::{ConfigError, ControlConfig, ControlState};
-use crate::ring::{ClusterId, Epoch, Member, MemberNumber, SLOTS, Settings, found};
 
 /// The address of a detached node until its first start.
 const NOT_STARTED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeSet;
 
+use ringdove_protocol::ring::{Member, NodeId, Partition};
+
 use crate::control::state::ControlState;
-use crate::ring::{Member, NodeId, Partition};
 
 /// Whether the data of a node exists elsewhere.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,10 +59,10 @@ impl ControlState {
 mod tests {
     use rand::SeedableRng;
     use rand::rngs::ChaCha8Rng;
+    use ringdove_protocol::ring::{Change, MemberNumber, Ring};
+    use ringdove_protocol::testing::rings::{member, ring_of};
 
     use super::*;
-    use crate::ring::{Change, MemberNumber, Ring};
-    use crate::rings::{member, ring_of};
 
     /// The verdict for member 1 of a ring, if the members with these numbers run.
     fn verdict(ring: &Ring, running: &[u16]) -> OtherReplicas {

@@ -23,11 +23,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use ringdove_protocol::wire::datagram::{Hello, Sighting};
+
 use super::roll_call::RollCall;
 use crate::control::core::Core;
 use crate::control::event::{Effect, Now};
 use crate::control::state::{ControlState, Predecessor};
-use crate::wire::datagram::{Hello, Sighting};
 
 /// How long a predecessor at another address must have been down before its copy joins. A restart
 /// takes less.

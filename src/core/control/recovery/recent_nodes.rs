@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringdove_protocol::ring::{Epoch, Member, NodeId, Ring, SLOTS, is_name};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::datagram::{FounderInfo, FoundingStage, Hello, NodeHistory};
+
 use crate::control::core::{Core, Phase};
 use crate::control::event::Now;
 use crate::control::register::{highest, quorum};
 use crate::control::ring_analysis::shares::slots_where;
-use crate::ring::{Epoch, Member, NodeId, Ring, SLOTS, is_name};
-use crate::rules::{Rule, holds};
-use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, NodeHistory};
 
 /// How long a successor counts as present after its last hello.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(3);

@@ -10,11 +10,13 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::{Rng, RngExt};
+use ringdove_protocol::ring::{ClusterId, NodeId};
+use ringdove_protocol::wire::datagram::{
+    Datagram, FounderInfo, FoundingStage, Hello, Sighting, SoughtMember,
+};
 
 use crate::control::event::Now;
 use crate::control::state::{ControlState, Predecessor};
-use crate::ring::{ClusterId, NodeId};
-use crate::wire::datagram::{Datagram, FounderInfo, FoundingStage, Hello, Sighting, SoughtMember};
 
 /// How long an answer counts. Members that no question reaches still say hello to their seeds every
 /// five seconds.

@@ -6,10 +6,11 @@
 
 use std::cmp::Ordering;
 
+use ringdove_protocol::ring::NodeId;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::control::{Ballot, ControlMessage, RingId, Vote};
+
 use super::{Output, Register, follows, shown};
-use crate::ring::NodeId;
-use crate::rules::{Rule, holds};
-use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
 
 impl Register {
     /// Whether this node votes in the Paxos instance that follows the ring `after`. If not,

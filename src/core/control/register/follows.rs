@@ -4,8 +4,8 @@
 //! could not be undone. A partition changes by one replica and one step at a time. Whether a change
 //! is useful is for the planner to say.
 
-use crate::ring::steps::replica_sets_follow;
-use crate::ring::{Epoch, Ring, RingError};
+use ringdove_protocol::ring::steps::replica_sets_follow;
+use ringdove_protocol::ring::{Epoch, Ring, RingError};
 
 /// The highest member number that this ring or an earlier one has assigned.
 pub fn highest(ring: &Ring) -> u16 {

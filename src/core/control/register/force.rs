@@ -12,12 +12,12 @@
 
 use std::collections::BTreeSet;
 
+use ringdove_protocol::ring::steps::set_goals;
+use ringdove_protocol::ring::{Epoch, Member, MemberNumber, NodeId, Partition, Ring};
+use ringdove_protocol::wire::control::ControlMessage;
 use thiserror::Error;
 
 use super::{Output, Register, highest};
-use crate::ring::steps::set_goals;
-use crate::ring::{Epoch, Member, MemberNumber, NodeId, Partition, Ring};
-use crate::wire::control::ControlMessage;
 
 /// How far a forced epoch jumps ahead. The side that was given up never gets that far.
 pub(super) const FORCED_EPOCH_JUMP: u32 = 1_000_000;

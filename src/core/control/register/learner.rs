@@ -9,10 +9,11 @@
 
 use std::sync::Arc;
 
+use ringdove_protocol::ring::{ClusterId, Epoch, NodeId, Ring};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::control::{ControlMessage, RingId};
+
 use super::{Fork, Output, Register, Votes, quorum, shown};
-use crate::ring::{ClusterId, Epoch, NodeId, Ring};
-use crate::rules::{Rule, holds};
-use crate::wire::control::{ControlMessage, RingId};
 
 impl Register {
     /// Adopts the ring with which this node's cluster was founded, or founded anew.

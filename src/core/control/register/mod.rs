@@ -46,10 +46,10 @@ pub use proposer::NotProposed;
 pub use quorum::quorum;
 pub use refound::{Founders, refound};
 
-use crate::ring::{ClusterId, Epoch, NodeId, Ring};
-use crate::rules::{Rule, holds};
-use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
 use proposer::Attempt;
+use ringdove_protocol::ring::{ClusterId, Epoch, NodeId, Ring};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::control::{Ballot, ControlMessage, RingId, Vote};
 
 /// An acceptor's durable state in the instance after its ring. Learning a ring resets it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

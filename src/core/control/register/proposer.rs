@@ -10,14 +10,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::ring::{NodeId, Ring, RingError};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::control::{Ballot, ControlMessage, RingId, Vote};
 use thiserror::Error;
 
 use super::{Fork, Output, Register, follows, quorum, shown};
-use crate::ring::{NodeId, Ring, RingError};
-use crate::rules::{Rule, holds};
-use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
 
-crate::released_names!(control::register);
+ringdove_protocol::released_names!(control::register);
 
 /// An attempt to have the next ring decided.
 #[derive(Debug)]

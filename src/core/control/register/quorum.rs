@@ -3,8 +3,8 @@
 //!
 //! Invariant: any two quorums of one ring overlap.
 
-use crate::ring::{Member, NodeId, Ring};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::ring::{Member, NodeId, Ring};
+use ringdove_protocol::rules::{Rule, holds};
 
 /// The oldest member: by the epoch in which it joined, then by number.
 fn oldest(ring: &Ring) -> Option<&Member> {

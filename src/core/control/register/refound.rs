@@ -18,14 +18,14 @@
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 
+use ringdove_protocol::causality::{RetiredActors, Secret};
+use ringdove_protocol::ring::steps::set_goals;
+use ringdove_protocol::ring::{Epoch, MemberNumber, NodeId, Partition, Ring};
+use ringdove_protocol::wire::datagram::FounderInfo;
 use siphasher::sip128::{Hasher128, SipHasher24};
 
 use super::force::{FORCED_EPOCH_JUMP, restricted_to};
 use super::{ForceError, highest};
-use crate::causality::{RetiredActors, Secret};
-use crate::ring::steps::set_goals;
-use crate::ring::{Epoch, MemberNumber, NodeId, Partition, Ring};
-use crate::wire::datagram::FounderInfo;
 
 /// The nodes that found the ring after another.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

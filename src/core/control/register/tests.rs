@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use ringdove_protocol::causality::{RetiredActors, Secret};
+use ringdove_protocol::ring::{Member, MemberNumber, Partition, Settings, Slot};
+use ringdove_protocol::rules::{Rule, without};
+
 use super::*;
-use crate::causality::{RetiredActors, Secret};
-use crate::ring::{Member, MemberNumber, Partition, Settings, Slot};
-use crate::rules::{Rule, without};
 
 /// A ring of members with these IDs, of one age, with one partition.
 pub(super) fn ring_of(ids: &[u128]) -> Ring {

@@ -6,10 +6,11 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::ring::{MemberNumber, Partition, Ring, Scope};
+use ringdove_protocol::wire::RecoveryState;
+
 use crate::control::gossip::Membership;
 use crate::control::ring_analysis::zones::wanted_by_group;
-use crate::ring::{MemberNumber, Partition, Ring, Scope};
-use crate::wire::RecoveryState;
 
 /// Partitions by how many of their replicas are available.
 pub(super) struct Availability {

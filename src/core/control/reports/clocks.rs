@@ -9,9 +9,10 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::{CLOCK_SKEW_MAX_MS, MemberNumber};
+
 use crate::control::gossip::{CLOCK_TOLERANCE_MS, Membership};
 use crate::control::problems::{Found, Problem};
-use crate::ring::{CLOCK_SKEW_MAX_MS, MemberNumber};
 
 /// The members that are up and have reported their time, each with its offset in milliseconds if
 /// that exceeds the tolerance.

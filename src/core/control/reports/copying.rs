@@ -5,14 +5,15 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{CopyLimit, CopyProgress, StuckCause, StuckCopy};
+
 use crate::control::core::Core;
 use crate::control::gossip::Membership;
 use crate::control::local_node::notice::{Notice, Severity};
 use crate::control::problems::{Found, Problem};
 use crate::control::ring_analysis::progress_estimate::roughly;
-use crate::ring::MemberNumber;
 use crate::units::size;
-use crate::wire::{CopyLimit, CopyProgress, StuckCause, StuckCopy};
 
 fn copies(core: &Core) -> impl Iterator<Item = (MemberNumber, &CopyProgress)> {
     core.recovering.iter().map(|(member, it)| (*member, &it.copy))

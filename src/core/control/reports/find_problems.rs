@@ -7,6 +7,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ringdove_protocol::ring::{Member, MemberNumber};
+use ringdove_protocol::wire::datagram::FounderInfo;
+
 use super::availability::Availability;
 use super::clocks;
 use super::secrecy;
@@ -24,8 +27,6 @@ use crate::control::local_node::notice::Severity;
 use crate::control::problems::{Diagnosis, Found, Problem, Subject};
 use crate::control::register::Fork;
 use crate::control::ring_analysis::member_names::command_name;
-use crate::ring::{Member, MemberNumber};
-use crate::wire::datagram::FounderInfo;
 
 /// A disk that will be full within this time is a problem.
 const DISK_FULL_WARNING: Duration = Duration::from_secs(24 * 3600);

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::ring::{Member, MemberNumber};
+use ringdove_protocol::wire::{PlacementInfo, literal};
+
 use crate::control::Control;
 use crate::control::core::Phase;
-use crate::ring::{Member, MemberNumber};
-use crate::wire::{PlacementInfo, literal};
 
 impl Control {
     /// The copies and the zones, with their unfinished changes. `None` while there is no ring.

@@ -3,12 +3,13 @@
 use std::cell::LazyCell;
 use std::time::Duration;
 
+use ringdove_protocol::ring::{Member, MemberNumber, Partition, Ring, Roster, RosterEntry, View};
+use ringdove_protocol::wire::PROTOCOL_REDIS_DISCOVERY;
+
 use crate::control::Control;
 use crate::control::core::Phase;
 use crate::control::gossip::Membership;
 use crate::control::ring_analysis::member_names::counted;
-use crate::ring::{Member, MemberNumber, Partition, Ring, Roster, RosterEntry, View};
-use crate::wire::PROTOCOL_REDIS_DISCOVERY;
 
 /// For how long a node still counts as full after it last was. A node at its limit has room
 /// whenever a key is deleted, and must not draw its clients back each time.

@@ -2,10 +2,11 @@
 //!
 //! The secrets themselves are in `security`.
 
+use ringdove_protocol::ring::MemberNumber;
+
 use crate::control::core::Core;
 use crate::control::gossip::{Membership, RemoteMember};
 use crate::control::problems::{Found, Problem, Subject};
-use crate::ring::MemberNumber;
 
 /// Reports a missing secret, or a rotation that is half done on this node or on other members.
 pub(in crate::control) fn problems(core: &Core, members: Option<&Membership>) -> Vec<Found> {

@@ -6,6 +6,11 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::ring::planner::ideal;
+use ringdove_protocol::ring::{Change, Member, MemberNumber, Partition, SLOTS};
+use ringdove_protocol::wire::datagram::FounderInfo;
+use ringdove_protocol::wire::{Finding, MemberInfo, PartitionInfo, RingInfo, RingMember, Status};
+
 use super::availability::Availability;
 use crate::control::Control;
 use crate::control::core::Phase;
@@ -15,10 +20,6 @@ use crate::control::leader::planning::moves;
 use crate::control::leader::upgrade;
 use crate::control::problems::{Found, Problem, gravest};
 use crate::control::ring_analysis::shares::{is_staged, shares};
-use crate::ring::planner::ideal;
-use crate::ring::{Change, Member, MemberNumber, Partition, SLOTS};
-use crate::wire::datagram::FounderInfo;
-use crate::wire::{Finding, MemberInfo, PartitionInfo, RingInfo, RingMember, Status};
 
 impl Control {
     /// The members of the cluster, by number. Before there is a cluster, lists this node and the

@@ -4,15 +4,15 @@
 //! The shards find those values.
 
 use data_encoding::{BASE64, BASE64URL_NOPAD};
+use ringdove_protocol::key::DEFAULT_BUCKET;
+use ringdove_protocol::ring::Ring;
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::UnreadableKey;
 
 use crate::control::core::Core;
 use crate::control::local_node::notice::{Notice, Severity};
 use crate::control::problems::{Found, Problem};
 use crate::control::ring_analysis::member_names::name;
-use crate::key::DEFAULT_BUCKET;
-use crate::ring::Ring;
-use crate::shell;
-use crate::wire::UnreadableKey;
 
 /// One problem for each key, as the members reported them when a client last asked.
 pub(in crate::control) fn problems<'a>(

@@ -8,13 +8,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
-use super::shares::{shares, slots_where};
-use super::zones::final_zone;
-use crate::ring::planner::ideal;
-use crate::ring::{
+use ringdove_protocol::ring::planner::ideal;
+use ringdove_protocol::ring::{
     Level, Liveness, MemberNumber, Partition, Peer, Placement, Ring, Unserved, View,
 };
-use crate::wire::gossip::DiskSpace;
+use ringdove_protocol::wire::gossip::DiskSpace;
+
+use super::shares::{shares, slots_where};
+use super::zones::final_zone;
 
 /// A member that zones give more than this many times its share by weight needs a larger disk than the others.
 const OVERWEIGHT_FACTOR: f64 = 1.5;

@@ -3,8 +3,8 @@
 //! Invariant: a command finds the member by the name given here. The messages themselves are in
 //! `problems`.
 
-use crate::ring::{MemberNumber, Ring};
-use crate::shell;
+use ringdove_protocol::ring::{MemberNumber, Ring};
+use ringdove_protocol::shell;
 
 /// How many names a sentence lists.
 const NAMES_SHOWN: usize = 4;

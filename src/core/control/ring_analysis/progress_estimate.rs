@@ -10,8 +10,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringdove_protocol::ring::{MemberNumber, Partition, Ring, Slot};
+
 use crate::control::event::Now;
-use crate::ring::{MemberNumber, Partition, Ring, Slot};
 
 /// The progress of the current rebalancing, as this node has seen it.
 #[derive(Debug, Default)]
@@ -106,9 +107,12 @@ pub(in crate::control) fn roughly(time: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::ring::steps::{
+        Limits, Progress, Report, RingChange, Stage, advance, apply_changes,
+    };
+    use ringdove_protocol::testing::rings::{member, ring_of};
+
     use super::*;
-    use crate::ring::steps::{Limits, Progress, Report, RingChange, Stage, advance, apply_changes};
-    use crate::rings::{member, ring_of};
 
     fn changed(ring: &Ring, change: RingChange) -> Ring {
         apply_changes(ring, &[change], |_| true).expect("granted")

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::ring::{Member, MemberNumber, Partition, Ring, SLOTS};
+use ringdove_protocol::ring::{Member, MemberNumber, Partition, Ring, SLOTS};
 
 /// A member with less than this fraction of its share is a problem. The planner comes much closer.
 const MIN_SHARE_FRACTION: f64 = 0.9;

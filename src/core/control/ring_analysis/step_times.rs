@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::ring::{Epoch, Partition, Ring, Slot};
+
 use crate::control::event::Now;
-use crate::ring::{Epoch, Partition, Ring, Slot};
 
 /// When this node first saw each changing partition in its current step.
 #[derive(Debug, Default)]

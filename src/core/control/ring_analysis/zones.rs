@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::ring::{Member, Ring};
+use ringdove_protocol::ring::{Member, Ring};
 
 /// A zone with copies, or the whole cluster if copies are not counted by zone.
 pub(in crate::control) struct Group<'a> {

@@ -11,17 +11,19 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use rand::{Rng, RngExt};
+use ringdove_protocol::causality::Secret;
+use ringdove_protocol::checksum::crc32c;
+use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
+use ringdove_protocol::pack::{is_zero, pack, unpack};
+use ringdove_protocol::ring::{
+    ClusterId, Epoch, MAX_NAME, Member, MemberNumber, NodeId, Ring, is_name,
+};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::datagram::{FounderInfo, MAX_SHARDS};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::register::{Founders, Kept, Votes, refound};
-use crate::causality::Secret;
-use crate::checksum::crc32c;
-use crate::fields::{Malformed, Reader, WriteFields};
-use crate::pack::{is_zero, pack, unpack};
-use crate::ring::{ClusterId, Epoch, MAX_NAME, Member, MemberNumber, NodeId, Ring, is_name};
-use crate::rules::{Rule, holds};
-use crate::wire::datagram::{FounderInfo, MAX_SHARDS};
 use proposal::Proposal;
 
 /// The most nodes that found a cluster together.

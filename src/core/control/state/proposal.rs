@@ -5,15 +5,16 @@
 
 use std::hash::Hasher;
 
+use ringdove_protocol::causality::Secret;
+use ringdove_protocol::fields::Malformed;
+use ringdove_protocol::pack::{is_zero, pack};
+use ringdove_protocol::ring::{
+    ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, found,
+};
+use ringdove_protocol::wire::datagram::FounderInfo;
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 use siphasher::sip128::{Hasher128, SipHasher24 as SipHasher128};
-
-use crate::causality::Secret;
-use crate::fields::Malformed;
-use crate::pack::{is_zero, pack};
-use crate::ring::{ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, found};
-use crate::wire::datagram::FounderInfo;
 
 /// The identities and settings of all founders, by ascending ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,11 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ringdove_protocol::ring::Policies;
+use ringdove_protocol::wire::{
+    EVENT_CHANNEL_PREFIX, WantedSubscriptions, names_events_that_are_off,
+};
 
 use super::super::glob;
 use super::subscriptions::{Kind, SubscriptionChanges};
-use crate::ring::Policies;
-use crate::wire::{EVENT_CHANNEL_PREFIX, WantedSubscriptions, names_events_that_are_off};
 
 /// The IDs of the connections that have subscribed to each channel and pattern.
 #[derive(Debug, Default)]

@@ -13,12 +13,12 @@ use std::fmt::Debug;
 use std::sync::Arc;
 
 pub use index::ChannelIndex;
+use ringdove_protocol::wire::{Denial, Publish, RequiredRole, Scope};
 pub use subscriptions::SubscriptionChanges;
 use subscriptions::Subscriptions;
 
 use super::reply::Reply;
 use super::statistics::{ClientRecord, CommandCounts, SlowEntry};
-use crate::wire::{Denial, Publish, RequiredRole, Scope};
 
 /// What the commands ask of the node. They send no request, so the server's access check does not
 /// see them.

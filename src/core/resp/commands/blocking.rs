@@ -7,17 +7,17 @@
 //! behind it do not run.
 
 use bytes::Bytes;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::Score;
+use ringdove_protocol::wire::{
+    Action, Blocked, Command, CommandResult, End, Request, Response, Sources, WAIT_MS_MAX, Watch,
+};
 
 use super::list::{end_in, end_named, move_of};
-use crate::key::Key;
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{Plan, PlanResult, standard, start};
 use crate::resp::reply::Reply;
 use crate::resp::step::{Options, Settings, Step, StepResult, and_then, number, refusal, syntax};
-use crate::types::Score;
-use crate::wire::{
-    Action, Blocked, Command, CommandResult, End, Request, Response, Sources, WAIT_MS_MAX, Watch,
-};
 
 /// A pop, as its arguments describe it.
 struct Pop {

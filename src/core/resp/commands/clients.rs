@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use ringdove_protocol::wire::{ClientFront, RequiredRole, Scope};
 
 use crate::resp::parse::Arguments;
 use crate::resp::publishing::check;
@@ -15,7 +16,6 @@ use crate::resp::statistics::{ClientRecord, ClientState, SlowEntry};
 use crate::resp::step::{
     Options, Settings, Step, StepResult, number, syntax, text, unknown_subcommand, wrong_arity,
 };
-use crate::wire::{ClientFront, RequiredRole, Scope};
 
 const SLOWLOG_HELP: [&str; 7] = [
     "SLOWLOG <subcommand> [<arg> ...]. Subcommands are:",

@@ -2,15 +2,15 @@
 //! its type.
 
 use bytes::Bytes;
+use ringdove_protocol::ring::Feature;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{Command, CommandResult};
 
 use crate::resp::glob::Glob;
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{Layout, List, Plan, PlanResult, content};
 use crate::resp::reply::Reply;
 use crate::resp::step::{Options, Settings, number, syntax};
-use crate::ring::Feature;
-use crate::types::DataType;
-use crate::wire::{Command, CommandResult};
 
 /// The number of members in a page unless `COUNT` says otherwise.
 const SCAN_COUNT: u32 = 10;

@@ -1,13 +1,14 @@
 //! `CONFIG`. Only the keyspace notifications can be set, and that is a change of the ring.
 
+use ringdove_protocol::ring::EventClasses;
+use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::wire::{ActivityQuery, Answer, ClusterRequest, Request, Response};
+
 use crate::resp::glob;
 use crate::resp::parse::Arguments;
 use crate::resp::publishing::reads_all_buckets;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, refusal, unknown_subcommand, wrong_arity};
-use crate::ring::EventClasses;
-use crate::ring::steps::SettingChange;
-use crate::wire::{ActivityQuery, Answer, ClusterRequest, Request, Response};
 
 /// The name of the setting for keyspace notifications.
 const EVENTS: &str = "notify-keyspace-events";

@@ -1,12 +1,13 @@
 //! Commands about the connection and the node.
 
+use ringdove_protocol::wire::{Answer, Response, Status};
+
 use super::clients::{self, CommandNames};
 use crate::resp::parse::Arguments;
 use crate::resp::reply::{Reply, Version};
 use crate::resp::step::{
     Settings, Step, StepResult, number, refusal, syntax, unknown_subcommand, wrong_arity,
 };
-use crate::wire::{Answer, Response, Status};
 
 /// The Redis version that the node reports. Some clients choose their commands by it.
 pub(super) const COMPATIBLE: &str = "7.2.0";

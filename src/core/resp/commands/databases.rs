@@ -1,20 +1,20 @@
 //! The commands on the numbered databases of Redis. Not here: the bucket of each (`ring::RedisSettings`).
 
 use bytes::Bytes;
+use ringdove_protocol::key::DEFAULT_BUCKET;
+use ringdove_protocol::ring::Feature;
+use ringdove_protocol::wire::{
+    Basis, ClusterAnswer, ClusterRequest, Consistency, DeleteKeys, KeyBounds, KeyPage, KeyQuery,
+    KeyTypes, Level, Question, Request, Response, TypedKey, TypedKeyPage,
+};
 
 use super::connection::status;
 use super::key::delete_keys;
 use super::scan::{KEYS_PAGE, listed, listed_with_types, page, query};
-use crate::key::DEFAULT_BUCKET;
 use crate::resp::parse::Arguments;
 use crate::resp::publishing::reads_all_buckets;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, and_then, number, refusal, syntax, written};
-use crate::ring::Feature;
-use crate::wire::{
-    Basis, ClusterAnswer, ClusterRequest, Consistency, DeleteKeys, KeyBounds, KeyPage, KeyQuery,
-    KeyTypes, Level, Question, Request, Response, TypedKey, TypedKeyPage,
-};
 
 /// `SELECT index`
 pub fn select(settings: &mut Settings, arguments: &Arguments) -> StepResult {

@@ -9,17 +9,17 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::Meta;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{
+    self, Action, Basis, Command, Conditions, GetReply, PutReply, Renew, Request, Ttl, Write,
+};
 
 use super::times::{Expiry, Unit, conditions_of, signed};
-use crate::causality::Meta;
-use crate::key::Key;
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{Plan, PlanResult, ReadAndWrite, description, read_first};
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, newest, written};
-use crate::wire::{
-    self, Action, Basis, Command, Conditions, GetReply, PutReply, Renew, Request, Ttl, Write,
-};
 
 /// `TTL key`, `PTTL key`, `EXPIRETIME key`, `PEXPIRETIME key`
 pub fn ttl(settings: &mut Settings, arguments: &Arguments) -> StepResult {

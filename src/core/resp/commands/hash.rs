@@ -1,14 +1,15 @@
 //! The commands that only hashes have. Not here: those that sets or sorted sets have too, such as
 //! `HGET`, `HGETALL`, `HDEL`, `HLEN` and `HSCAN` (`collection`).
 
+use ringdove_protocol::types::{Content, DataType, Score};
+use ringdove_protocol::wire::{Command, Increment};
+
 use super::collection::lookup;
 use super::string::decimal;
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{Plan, PlanResult, integer, length, whether_met};
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, number, wrong_arity};
-use crate::types::{Content, DataType, Score};
-use crate::wire::{Command, Increment};
 
 /// `HSET key field value [field value ...]` and `HMSET`
 pub fn hset(settings: &Settings, arguments: &Arguments) -> PlanResult {

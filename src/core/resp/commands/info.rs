@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use ringdove_protocol::wire::{Question, Request, Status};
+
 use super::clients::CommandNames;
 use super::connection::{COMPATIBLE, status};
 use super::keyspace::Keyspace;
@@ -14,7 +16,6 @@ use crate::resp::publishing::reads_all_buckets;
 use crate::resp::reply::Reply;
 use crate::resp::statistics::{COMMANDS_MAX, CommandCounts};
 use crate::resp::step::{Settings, Step, StepResult};
-use crate::wire::{Question, Request, Status};
 
 /// How many keys are listed unless the section `keyspace` is named. Libraries send a plain `INFO`
 /// for each connection, so it must be cheap.

@@ -7,9 +7,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{
+    Basis, COMMANDS_BYTES_MAX, Command, CommandResult, Expiry, GetReply, KeyEvent, Member, Request,
+    Response, Write,
+};
 
 use super::key_pages::in_pages;
-use crate::key::Key;
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{
     self, Call, Combine, Plan, PlanResult, description, fetch, fetch_without_events, is_typed,
@@ -18,11 +23,6 @@ use crate::resp::plan::{
 use crate::resp::publishing::notify;
 use crate::resp::reply::Reply;
 use crate::resp::step::{self, Settings, Step, StepResult, and_then, read, written};
-use crate::types::DataType;
-use crate::wire::{
-    Basis, COMMANDS_BYTES_MAX, Command, CommandResult, Expiry, GetReply, KeyEvent, Member, Request,
-    Response, Write,
-};
 
 /// `DEL key [key ...]` and `UNLINK`. The reply counts the keys that had a value.
 pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {

@@ -6,11 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::key::SERIAL_PREFIX;
+use ringdove_protocol::ring::RedisSettings;
+use ringdove_protocol::wire::{Answer, FailureReason, KeyPage, Question, Request, Response};
+
 use super::scan::KEYS_PAGE;
-use crate::key::SERIAL_PREFIX;
 use crate::resp::step::{Step, StepResult};
-use crate::ring::RedisSettings;
-use crate::wire::{Answer, FailureReason, KeyPage, Question, Request, Response};
 
 /// A count in progress.
 #[derive(Debug, Default)]

@@ -1,11 +1,12 @@
 //! The commands on lists, which only serial buckets have. Not here: the pops that have several keys or
 //! wait (`blocking`).
 
+use ringdove_protocol::wire::{Command, CommandResult, End, ListCommand};
+
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{Layout, Plan, PlanResult, standard};
 use crate::resp::reply::Reply;
 use crate::resp::step::{Options, Settings, number, syntax, wrong_arity};
-use crate::wire::{Command, CommandResult, End, ListCommand};
 
 /// The end that a command's name begins with.
 pub(super) fn end_in(name: &[u8]) -> End {

@@ -1,15 +1,16 @@
 //! `MEMORY USAGE` and `OBJECT ENCODING`. Data lives on the disk, so a key's size is what one copy takes
 //! there, and its encoding is the one of Redis that behaves most like it.
 
-use crate::key::Key;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{DataType, SMALL_HASH_FIELDS_MAX};
+use ringdove_protocol::wire::{Command, CommandResult, Description, ListCommand};
+
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{description, request, results};
 use crate::resp::reply::Reply;
 use crate::resp::step::{
     Options, Settings, Step, StepResult, number, syntax, unknown_subcommand, wrong_arity,
 };
-use crate::types::{DataType, SMALL_HASH_FIELDS_MAX};
-use crate::wire::{Command, CommandResult, Description, ListCommand};
 
 /// What the log and the index take for a value or a member, besides its bytes and its name.
 const ENTRY_OVERHEAD: usize = 120;

@@ -5,6 +5,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use ringdove_protocol::wire::{
+    ActivityQuery, CHANNEL_BYTES_MAX, ClusterAnswer, ClusterRequest, Request, RequiredRole,
+    Response, Scope, WantedSubscriptions,
+};
 
 use crate::resp::channels::subscriptions::{Kind, SWITCH};
 use crate::resp::glob;
@@ -12,10 +16,6 @@ use crate::resp::parse::Arguments;
 use crate::resp::publishing::{self, check, is_reserved};
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, refusal, unknown_subcommand, wrong_arity};
-use crate::wire::{
-    ActivityQuery, CHANNEL_BYTES_MAX, ClusterAnswer, ClusterRequest, Request, RequiredRole,
-    Response, Scope, WantedSubscriptions,
-};
 
 /// The most channels of one connection. Task queues subscribe to one for each pending result.
 const CHANNELS_MAX: usize = 65_536;

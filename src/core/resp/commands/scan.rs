@@ -4,16 +4,16 @@
 //! The cursor of `SCAN` is a number, so that works only if all its matches fit into one page.
 
 use bytes::Bytes;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Feature, Level, MemberNumber, Partition, Token};
+use ringdove_protocol::wire::{
+    Answer, ClusterAnswer, KeyBounds, KeyPage, KeyQuery, Request, Response, TypedKeyPage,
+};
 
-use crate::key::Key;
 use crate::resp::glob::{self, Glob};
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Options, Settings, Step, StepResult, number, refusal, syntax, type_of};
-use crate::ring::{Feature, Level, MemberNumber, Partition, Token};
-use crate::wire::{
-    Answer, ClusterAnswer, KeyBounds, KeyPage, KeyQuery, Request, Response, TypedKeyPage,
-};
 
 /// The number of a token's low bits that a cursor leaves out. JavaScript clients keep a cursor as a
 /// floating-point number, which is exact only below 2^53.
@@ -233,9 +233,10 @@ fn can_do_without(missing: &[String], settings: &Settings) -> bool {
 mod tests {
     use std::sync::Arc;
 
+    use ringdove_protocol::ring::{BucketPolicy, Slot};
+    use ringdove_protocol::testing::rings::{member, ring_of};
+
     use super::*;
-    use crate::ring::{BucketPolicy, Slot};
-    use crate::rings::{member, ring_of};
 
     /// A connection to member 1. Members 1 to 3 are in one zone, and 4 to 6 in another.
     fn connection(local: bool, available: bool) -> Settings {

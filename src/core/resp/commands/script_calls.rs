@@ -6,11 +6,16 @@
 //! So it needs no right beyond those that its request was checked for.
 
 use bytes::Bytes;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::{
+    CommandError, CommandResult, MESSAGES_BYTES_MAX, RunCommand, SCRIPT_MEMORY_MAX, Script,
+    ScriptBudget, ScriptEngine, ScriptFailure, ScriptReply, ScriptRun,
+};
 
 use super::scripts::is_script;
 use super::table::{Footprint, find};
 use super::{command_flags, connection, unsupported};
-use crate::key::Key;
 use crate::resp::interpreter::{Program, ScriptValue};
 use crate::resp::parse::Arguments;
 use crate::resp::plan::Plan;
@@ -18,11 +23,6 @@ use crate::resp::publishing::check_message;
 use crate::resp::reply::{Reply, Version};
 use crate::resp::script_cache::Scripts;
 use crate::resp::step::{Settings, Step, excerpt, use_serial_bucket};
-use crate::ring::Token;
-use crate::wire::{
-    CommandError, CommandResult, MESSAGES_BYTES_MAX, RunCommand, SCRIPT_MEMORY_MAX, Script,
-    ScriptBudget, ScriptEngine, ScriptFailure, ScriptReply, ScriptRun,
-};
 
 /// What a message counts besides its bytes.
 const MESSAGE_OVERHEAD: usize = 32;

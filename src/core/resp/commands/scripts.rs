@@ -3,6 +3,10 @@
 //! A script travels to a replica of its key as one command. Not here: running it (`script_calls`).
 
 use bytes::Bytes;
+use ringdove_protocol::ring::Feature;
+use ringdove_protocol::wire::{
+    ActivityQuery, ClusterRequest, Command, CommandResult, Request, Script, ScriptFailure,
+};
 
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{Plan, PlanResult};
@@ -10,10 +14,6 @@ use crate::resp::reply::{Reply, Version};
 use crate::resp::script_cache::Scripts;
 use crate::resp::step::{
     Settings, Step, StepResult, number, unknown_subcommand, use_serial_bucket, wrong_arity,
-};
-use crate::ring::Feature;
-use crate::wire::{
-    ActivityQuery, ClusterRequest, Command, CommandResult, Request, Script, ScriptFailure,
 };
 
 /// The flags of a script's first line that change nothing here.

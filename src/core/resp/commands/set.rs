@@ -4,9 +4,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::DataType::Set;
+use ringdove_protocol::types::{Content, member_hash};
+use ringdove_protocol::wire::{Command, CommandResult};
 
 use super::collection::lookup;
-use crate::key::Key;
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{
     Call, Combine, Layout, List, Plan, PlanResult, SetOperation as Operation, fetch, request,
@@ -14,9 +17,6 @@ use crate::resp::plan::{
 };
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, wrong_type};
-use crate::types::DataType::Set;
-use crate::types::{Content, member_hash};
-use crate::wire::{Command, CommandResult};
 
 /// The number of members that are read at a time.
 const PAGE: u32 = 1_000;

@@ -2,14 +2,14 @@
 //! have too, such as `ZSCORE`, `ZREM`, `ZCARD` and `ZPOPMIN` (`collection`).
 
 use bytes::Bytes;
+use ringdove_protocol::types::DataType::SortedSet;
+use ringdove_protocol::types::{Bound, Content, Range, Score};
+use ringdove_protocol::wire::{Command, CommandResult, Increment, ScoreConditions};
 
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{Layout, Plan, PlanResult, standard};
 use crate::resp::reply::Reply;
 use crate::resp::step::{Options, Settings, number, syntax};
-use crate::types::DataType::SortedSet;
-use crate::types::{Bound, Content, Range, Score};
-use crate::wire::{Command, CommandResult, Increment, ScoreConditions};
 
 fn score(argument: &[u8]) -> Result<Score, Reply> {
     Score::parse(argument).ok_or_else(|| Reply::error("value is not a valid float"))

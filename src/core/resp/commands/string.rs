@@ -11,6 +11,11 @@
 
 use bytes::Bytes;
 use foldhash::HashSet;
+use ringdove_protocol::types::{Content, DataType, Decimal, KeptTtl, Score};
+use ringdove_protocol::wire::{
+    self, Basis, Command, CommandResult, Condition, FailureReason, GetReply, Increment, Renew,
+    Request, Response,
+};
 
 use super::expire::{ask_for, deadlines, last_to_expire, renewal, rewrite, sent, with_expiry};
 use super::key::{delete, gets, seen};
@@ -24,11 +29,6 @@ use crate::resp::plan::{
 use crate::resp::reply::Reply;
 use crate::resp::step::{
     self, Settings, Step, StepResult, newest, number, read, syntax, value, written, wrong_arity,
-};
-use crate::types::{Content, DataType, Decimal, KeptTtl, Score};
-use crate::wire::{
-    self, Basis, Command, CommandResult, Condition, FailureReason, GetReply, Increment, Renew,
-    Request, Response,
 };
 
 /// The largest value that `GETSET` writes in a serial operation, which must hold more besides.

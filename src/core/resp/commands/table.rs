@@ -1,6 +1,9 @@
 //! The table of commands: each one's name, arity, key positions, handler and batching.
 
 use bytes::Bytes;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::types::MEMBER_BYTES_MAX;
+use ringdove_protocol::wire::KeyAccess;
 
 use super::failover::{cluster, sentinel};
 use super::unsupported::{reason, refuses_subcommand};
@@ -20,9 +23,6 @@ use crate::resp::step::{
     wrong_arity,
 };
 use crate::resp::{glob, step};
-use crate::ring::Token;
-use crate::types::MEMBER_BYTES_MAX;
-use crate::wire::KeyAccess;
 
 use Batching::{Never, Overwrite, OverwriteWithTtl, Read, ReadOrUpdate, Update};
 

@@ -5,10 +5,10 @@
 //! deadline is stored (`expire`).
 
 use bytes::Bytes;
+use ringdove_protocol::wire::{Condition, Conditions};
 
 use crate::resp::reply::Reply;
 use crate::resp::step::{Options, number, syntax};
-use crate::wire::{Condition, Conditions};
 
 /// When a value that a command writes expires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,12 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::wire::{Command, CommandResult};
+
 use crate::resp::multi::Transaction;
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{Batch, Call, Handlers, fetch_calls};
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, Watch, use_serial_bucket};
-use crate::wire::{Command, CommandResult};
 
 /// The most keys that a connection watches in a serial bucket.
 const WATCHED_MAX: usize = 4_096;

@@ -6,8 +6,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::key::DEFAULT_BUCKET;
-use crate::ring::{Liveness, Member, MemberNumber, NodeId, Peer, Ring, Roster, RosterEntry, View};
+use ringdove_protocol::key::DEFAULT_BUCKET;
+use ringdove_protocol::ring::{
+    Liveness, Member, MemberNumber, NodeId, Peer, Ring, Roster, RosterEntry, View,
+};
 
 /// The number of services `ringdove-1`, `ringdove-2` and so on, whose primaries are spread over the
 /// zone. It is fixed, so that no name disappears when the cluster shrinks.

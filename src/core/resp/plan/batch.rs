@@ -14,15 +14,15 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use foldhash::HashMap;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::Command;
 
 use super::call::{Call, Combine, PlanResult};
 use super::run::Run;
-use crate::key::Key;
 use crate::resp::multi::is_among;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
 use crate::resp::step::{STEP_BYTES, Settings, Step, StepResult, and_then, use_serial_bucket};
-use crate::wire::Command;
 
 /// The commands that neither depend on the others of a transaction nor affect them.
 const INDEPENDENT: [&str; 5] = ["PING", "ECHO", "TIME", "UNWATCH", "PUBLISH"];

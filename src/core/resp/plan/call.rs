@@ -3,16 +3,16 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{Content, DataType, parse_integer};
+use ringdove_protocol::wire::{
+    Command, CommandError, CommandResult, Commands, Description, Level, RunCommand, ScriptFailure,
+};
 
 use super::paged_reply::{Layout, List};
-use crate::key::Key;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::{Reply, Version};
 use crate::resp::step::{Settings, wrong_type};
-use crate::types::{Content, DataType, parse_integer};
-use crate::wire::{
-    Command, CommandError, CommandResult, Commands, Description, Level, RunCommand, ScriptFailure,
-};
 
 /// The translation of one Redis command.
 pub struct Plan {

@@ -2,10 +2,10 @@
 //! once would hold up the other connections.
 
 use bytes::Bytes;
+use ringdove_protocol::types::Content;
 
 use crate::resp::chunks::Chunks;
 use crate::resp::reply::{Reply, Version, length};
-use crate::types::Content;
 
 /// What a list shows of each member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,13 +5,14 @@
 //! is full or behind can coordinate them. So the command takes that way if the one request is
 //! refused, and in a cluster with older nodes.
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Command, Commands, FailureCode, FailureReason, Request, Response};
+
 use super::call::{Plan, PlanResult};
 use super::run::request_with;
-use crate::key::Key;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, written};
-use crate::wire::{Command, Commands, FailureCode, FailureReason, Request, Response};
 
 /// The two ways to run a command for one key.
 pub struct ReadAndWrite {

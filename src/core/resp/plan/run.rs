@@ -3,18 +3,18 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{
+    Action, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, FailureReason, GetReply, Request,
+    Response, Results, TRANSACTION_MEMBERS_MAX, Version, literal,
+};
 
 use super::call::{Call, Plan, PlanResult};
 use super::several_keys::{Layout, keep_calls};
-use crate::key::Key;
 use crate::resp::parse::Arguments;
 use crate::resp::publishing::publish;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, Watch, read, refusal};
-use crate::wire::{
-    Action, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, FailureReason, GetReply, Request,
-    Response, Results, TRANSACTION_MEMBERS_MAX, Version, literal,
-};
 
 /// The node removes many members in steps, and may take as long as it allows any request.
 const REMOVAL_TIMEOUT_MS: u32 = u32::MAX;

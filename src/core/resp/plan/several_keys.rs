@@ -9,12 +9,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::{Command, CommandResult};
 
 use super::call::Call;
-use crate::key::Key;
 use crate::resp::step::{Settings, Watch};
-use crate::ring::Token;
-use crate::wire::{Command, CommandResult};
 
 /// Why a command is in a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

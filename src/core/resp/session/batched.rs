@@ -5,6 +5,10 @@
 //! running it (`resp::batched`).
 
 use bytes::Bytes;
+use ringdove_protocol::ring::Feature;
+use ringdove_protocol::wire::{
+    BatchTerms, BatchedCommand, BatchedReply, KeyAccess, Outcome, PutReply, Response,
+};
 
 use super::{Load, Request, Session, Stage};
 use crate::resp::batched::{Batchable, Body, split_reply};
@@ -14,10 +18,6 @@ use crate::resp::parse::Parser;
 use crate::resp::plan::results;
 use crate::resp::reply::Reply;
 use crate::resp::step::written;
-use crate::ring::Feature;
-use crate::wire::{
-    BatchTerms, BatchedCommand, BatchedReply, KeyAccess, Outcome, PutReply, Response,
-};
 
 /// The most commands that skip the batches after one was declined.
 const SKIPPED_MAX: u16 = 256;

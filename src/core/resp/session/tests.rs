@@ -3,16 +3,18 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
+use ringdove_protocol::causality::{Actor, Dot, DotSet, Meta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Feature;
+use ringdove_protocol::ring::{BucketPolicy, MemberNumber, Ring};
+use ringdove_protocol::testing::rings::{member, ring_of};
+use ringdove_protocol::wire::{
+    self, Action, GetReply, Outcome, PutReply, Response, Source, literal,
+};
 
 use super::super::parse::{Parsed, Parser};
 use super::*;
-use crate::causality::{Actor, Dot, DotSet, Meta, Value};
-use crate::key::Key;
 use crate::resp::{Batchable, CommandCounts};
-use crate::ring::Feature;
-use crate::ring::{BucketPolicy, MemberNumber, Ring};
-use crate::rings::{member, ring_of};
-use crate::wire::{self, Action, GetReply, Outcome, PutReply, Response, Source, literal};
 
 /// A session, its requests in flight, and the values that they read and write.
 struct Model {
@@ -197,7 +199,7 @@ fn a_transaction_ends_only_when_the_client_ends_it() {
 
 #[test]
 fn a_command_is_batched_as_its_row_and_its_arguments_say() {
-    use crate::wire::KeyAccess::{Overwrite, Read, Update};
+    use ringdove_protocol::wire::KeyAccess::{Overwrite, Read, Update};
     let cases = [
         ("GET k", Some(Read)),
         ("GET k extra", None),
@@ -250,9 +252,10 @@ fn the_time_of_a_declined_command_counts_from_the_start_of_its_batch() {
     model.session.set_clock(1_000);
     let number = model.session.begin_batched(&get, 0).expect("its key is free");
     let mut batch = wire::CommandBatchBuilder::default();
-    let offset = batch.push(Token(0), get.access, crate::wire::BatchTerms::QUORUM, |out| {
-        model.session.put_batched(&get, out)
-    });
+    let offset =
+        batch.push(Token(0), get.access, ringdove_protocol::wire::BatchTerms::QUORUM, |out| {
+            model.session.put_batched(&get, out)
+        });
     let batch = batch.finish();
 
     model.session.set_clock(101_000);
@@ -271,7 +274,7 @@ fn a_connection_leaves_the_batches_only_if_it_is_declined_again_and_again() {
         let Model { session, in_flight, out, .. } = &mut model;
         let mut batch = wire::CommandBatchBuilder::default();
         let get = Batchable::of(b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n").expect("it qualifies");
-        batch.push(Token(0), get.access, crate::wire::BatchTerms::QUORUM, |out| {
+        batch.push(Token(0), get.access, ringdove_protocol::wire::BatchTerms::QUORUM, |out| {
             session.put_batched(&get, out)
         });
         let batch = batch.finish();
@@ -297,9 +300,12 @@ fn a_reply_waits_only_for_commands_that_have_arrived_with_its_own() {
             let command = Batchable::of(bytes.as_bytes()).expect("it qualifies");
             session.set_clock(*micros);
             session.begin_batched(&command, 0).expect("its key is free");
-            batch.push(Token(0), command.access, crate::wire::BatchTerms::QUORUM, |out| {
-                session.put_batched(&command, out)
-            });
+            batch.push(
+                Token(0),
+                command.access,
+                ringdove_protocol::wire::BatchTerms::QUORUM,
+                |out| session.put_batched(&command, out),
+            );
         }
         let reply = wire::BatchedReply::Done(b"\0:1\r\n");
         session.end_batched((first, batch.finish().at(0)), reply, in_flight, out)
@@ -390,7 +396,7 @@ fn a_keepttl_in_two_requests_is_marked_and_replaces_only_what_it_has_read() {
     let Some((_, wire::Request::Put(write))) = model.in_flight.pop() else { panic!("no write") };
     assert_eq!(write.put.basis, wire::Basis::Context("token".into()));
     let meta = Meta { operation: write.put.operation, ..Meta::default() };
-    assert!(crate::types::KeptTtl::named_by(&meta).is_some());
+    assert!(ringdove_protocol::types::KeptTtl::named_by(&meta).is_some());
 }
 
 #[test]

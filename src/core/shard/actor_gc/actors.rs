@@ -20,15 +20,15 @@
 use std::collections::BTreeSet;
 
 use rand::RngExt;
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::Subkey;
+use ringdove_protocol::wire::StoreReason;
 
-use crate::causality::{Actor, Delta, Dot, DotSet, Value};
-use crate::key::Key;
-use crate::ring::{Slot, View};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::event::Effect;
-use crate::types::Subkey;
-use crate::wire::StoreReason;
 
 impl Core {
     /// The actor that this shard writes as. `None` before the first view.

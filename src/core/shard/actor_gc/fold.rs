@@ -27,19 +27,20 @@
 
 use std::collections::BTreeMap;
 
-use crate::causality::{Actor, DotSet, Resolve, Unresolved};
-use crate::ring::{Epoch, MemberNumber, SLOTS, Slot, View};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::{Actor, DotSet, Resolve, Unresolved};
+use ringdove_protocol::ring::{Epoch, MemberNumber, SLOTS, Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    Decline, ExchangeRole, Frame, Payload, PeerMessage, RetiredDotsReport as Reports,
+    RetiredDotsRequest,
+};
+
 use crate::shard::Shard;
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::replica_sets::classes::{classes, leading_slot};
 use crate::shard::replies::Head;
 use crate::shard::replies::sizes::set_bytes;
-use crate::wire::{
-    Decline, ExchangeRole, Frame, Payload, PeerMessage, RetiredDotsReport as Reports,
-    RetiredDotsRequest,
-};
 
 /// The most slots that one round asks a peer about.
 const SLOTS_PER_ROUND: usize = 1_024;

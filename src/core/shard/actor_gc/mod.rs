@@ -3,7 +3,7 @@
 //! A dot names a write by an actor ID and a counter, and a node draws a new actor ID whenever it
 //! may have lost data. Without garbage collection, every clock and every causal context would name
 //! every actor that ever wrote. So the ring keeps an append-only list of *retired* actors
-//! ([`RetiredActors`](crate::causality::RetiredActors)), and a dot set says `closed = n` instead of
+//! ([`RetiredActors`](ringdove_protocol::causality::RetiredActors)), and a dot set says `closed = n` instead of
 //! naming the dots of the first `n` actors on that list.
 //!
 //! An actor ID goes through these stages:

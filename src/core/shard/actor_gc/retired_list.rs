@@ -1,7 +1,8 @@
 //! Keeps this shard in step with the ring's list of retired actors.
 
-use crate::ring::View;
-use crate::rules::{Rule, holds};
+use ringdove_protocol::ring::View;
+use ringdove_protocol::rules::{Rule, holds};
+
 use crate::shard::Shard;
 
 impl Shard {

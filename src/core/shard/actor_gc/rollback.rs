@@ -14,13 +14,13 @@
 use std::time::Duration;
 
 use rand::RngExt;
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::ring::{MemberNumber, Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Request, SideEffect};
 
-use crate::causality::DotSet;
-use crate::ring::{MemberNumber, Slot, View};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::quorum::zones::replicas_needed;
-use crate::wire::{Request, SideEffect};
 
 /// A shorter pause is more likely a busy machine or a live migration, and each new ID costs a ring change.
 const SUSPICIOUS_PAUSE: Duration = Duration::from_secs(10);

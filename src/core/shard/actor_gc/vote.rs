@@ -22,10 +22,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::causality::{Actor, DotSet};
-use crate::ring::Slot;
-use crate::ring::steps::Verdict;
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::{Actor, DotSet};
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::ring::steps::Verdict;
+use ringdove_protocol::rules::{Rule, holds};
+
 use crate::shard::core::Core;
 use crate::shard::event::Effect;
 use crate::shard::hints::Hints;

@@ -4,15 +4,16 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::Subkey;
+use ringdove_protocol::wire::AntiEntropyPage;
+
 use super::sizes::{DOT_BYTES, ENTRY_OVERHEAD, position, set_bytes};
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::storage::{Body, Position, RangeContext, ValuePointer};
-use crate::types::Subkey;
-use crate::wire::AntiEntropyPage;
 
 /// Whether a page can be applied to this copy. A malformed page comes from a faulty peer, or from
 /// one that lost data during the exchange.

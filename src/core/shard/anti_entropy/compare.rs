@@ -8,18 +8,18 @@
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::ring::{Epoch, MemberNumber, Ring, SLOTS, Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Clocks, ClocksWanted, PeerMessage, SlotHashes, Summary};
 use siphasher::sip::SipHasher24;
 
 use super::AntiEntropy;
 use super::sizes::set_bytes;
-use crate::causality::DotSet;
-use crate::ring::{Epoch, MemberNumber, Ring, SLOTS, Slot, View};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::rebalancing::handoff::OutgoingSlots;
 use crate::shard::replica_sets::classes::leading_slot;
 use crate::shard::replies::Head;
-use crate::wire::{Clocks, ClocksWanted, PeerMessage, SlotHashes, Summary};
 
 /// A node is far behind if it lacks dots in at least a quarter of the compared slots. Otherwise it
 /// is the peer that lags, and the peer speeds up its own rounds.

@@ -14,10 +14,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::ring::{MemberNumber, Ring, Slot};
+use ringdove_protocol::rules::{Rule, holds};
+
 use super::AntiEntropy;
-use crate::causality::DotSet;
-use crate::ring::{MemberNumber, Ring, Slot};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 
 /// One step trims this many times `members_per_step` deletes. Freeing all of a long log at once

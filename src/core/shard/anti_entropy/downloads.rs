@@ -7,20 +7,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use ringdove_protocol::causality::{Actor, Dot};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{
+    CopyMessage, Decline, FRAME_BYTES_MAX, Frame, Offer, OfferContent, Payload, PeerMessage,
+    StuckCause, Traffic,
+};
 
 use super::AntiEntropy;
-use crate::causality::{Actor, Dot};
-use crate::ring::MemberNumber;
 use crate::shard::core::Core;
 use crate::shard::flow_control::copy_flow::CopiedBytes;
 use crate::shard::flow_control::window::Window;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::in_flight::waiting::Waiting;
 use crate::shard::replies::Head;
-use crate::wire::{
-    CopyMessage, Decline, FRAME_BYTES_MAX, Frame, Offer, OfferContent, Payload, PeerMessage,
-    StuckCause, Traffic,
-};
 
 /// Comparisons that nothing waits for rest this many times as long as they took, up to the maximum.
 const REST_FACTOR: u32 = 4;

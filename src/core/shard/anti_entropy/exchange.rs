@@ -2,9 +2,9 @@
 //!
 //! Not here: its requests (`pull`), and its pages (`page`).
 
-use crate::causality::DotSet;
-use crate::key::Key;
-use crate::ring::{Epoch, MemberNumber, Slot};
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, MemberNumber, Slot};
 
 /// The state of a slot that is being pulled from a peer.
 #[derive(Debug, Clone)]

@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::ring::{MemberNumber, View};
+use ringdove_protocol::ring::{MemberNumber, View};
 
 /// The factor by which the rounds are closer together.
 const SPEEDUP: u32 = 5;

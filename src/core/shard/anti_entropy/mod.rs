@@ -49,14 +49,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand::RngExt;
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::ring::{Epoch, MemberNumber, Ring, Slot, View};
 
 use super::actor_gc::Folding;
 use super::core::Core;
 use super::in_flight::waiting::Waiting;
 use super::rebalancing::handoff::OutgoingSlots;
 use super::replica_sets::classes::{classes, leading_slot};
-use crate::causality::DotSet;
-use crate::ring::{Epoch, MemberNumber, Ring, Slot, View};
 
 use delete_log::{PeerClocks, TrimPass};
 use exchange::Exchange;

@@ -25,24 +25,25 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::causality::{Dot, DotSet, Entry};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Slot, Token, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    AntiEntropyPage, Decline, PageLimits, PageRequest, PeerMessage, Store, StoreReason,
+};
+
 use super::AntiEntropy;
 use super::apply::{apply_page, drop_late_values, is_valid_page, shorten_page};
 use super::exchange::Exchange;
 use super::pull::{REQUEST_BYTES_MAX, note_staged, on_answer};
 use super::sizes::{DOT_BYTES, ENTRY_OVERHEAD, page_size, position, set_bytes};
-use crate::causality::{Dot, DotSet, Entry};
-use crate::key::Key;
-use crate::ring::{MemberNumber, Slot, Token, View};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::{AfterRead, PendingPage, PendingPush};
 use crate::shard::in_flight::loads::Values;
 use crate::shard::local_replica::written::as_written;
 use crate::shard::replies::Head;
 use crate::storage::{Position, ValuePointer};
-use crate::wire::{
-    AntiEntropyPage, Decline, PageLimits, PageRequest, PeerMessage, Store, StoreReason,
-};
 
 /// A requester that lacks more deletes of members than fit into this many steps gets a full list.
 const DELETE_STEPS_MAX: usize = 4;

@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::ring::{MemberNumber, View};
+use ringdove_protocol::wire::{CopyProgress, Count, StuckCause};
+
 use super::AntiEntropy;
-use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
-use crate::wire::{CopyProgress, Count, StuckCause};
 
 impl AntiEntropy {
     /// What this shard's meter shows.

@@ -9,17 +9,17 @@
 use std::time::Duration;
 
 use rand::RngExt;
+use ringdove_protocol::ring::{MemberNumber, Slot};
+use ringdove_protocol::wire::{CopyLimit, PageLimits, PageRequest, PeerMessage, StuckCause};
 
 use super::AntiEntropy;
 use super::exchange::Exchange;
 use super::queue::Urgency;
 use super::sizes::set_bytes;
-use crate::ring::{MemberNumber, Slot};
 use crate::shard::core::Core;
 use crate::shard::get::Gets;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::replies::Head;
-use crate::wire::{CopyLimit, PageLimits, PageRequest, PeerMessage, StuckCause};
 
 /// A window is filled with about this many requests, so that sources, link and receiver work at once.
 pub(super) const REQUESTS_PER_WINDOW: usize = 4;

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ring::{Change, MemberNumber, Partition, Slot};
+use ringdove_protocol::ring::{Change, MemberNumber, Partition, Slot};
 
 /// How soon a slot is needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

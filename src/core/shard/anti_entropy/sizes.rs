@@ -1,12 +1,13 @@
 //! Upper estimates of the sizes of entries and pages, and the order of keys in a page.
 
-use crate::causality::Value;
-use crate::key::Key;
-use crate::ring::Token;
+use ringdove_protocol::causality::Value;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::AntiEntropyPage;
+
 use crate::shard::flow_control::copy_flow::CopiedBytes;
 use crate::shard::replies::sizes::encoded_set_bytes;
 use crate::storage::Position;
-use crate::wire::AntiEntropyPage;
 
 pub(super) use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
 

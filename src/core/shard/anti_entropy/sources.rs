@@ -17,10 +17,11 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::ring::{MemberNumber, Slot};
+
 use super::AntiEntropy;
 use super::exchange::Exchange;
 use super::pull::REQUESTS_PER_WINDOW;
-use crate::ring::{MemberNumber, Slot};
 use crate::shard::core::Core;
 
 /// The slots that are pulled from another replica first, each with the peer whose turn is next.

@@ -10,9 +10,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ringdove_protocol::ring::{MemberNumber, Slot, Token, View};
+use ringdove_protocol::wire::{
+    BatchTerms, BatchedCommand, BatchedMessage, BatchedReply, CommandBatchBuilder, Confirm,
+    KeyAccess, ReplyBatch, ReplyBatchBuilder,
+};
+
 use super::Batches;
 use super::replies::Source;
-use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::shard::core::Core;
 use crate::shard::event::Origin;
 use crate::shard::forward::wait_rules::{Quorum, next_probe};
@@ -20,10 +25,6 @@ use crate::shard::forward::{Preference, can_coordinate};
 use crate::shard::get::confirm::fingerprint_to_send;
 use crate::shard::quorum::zones::is_in_scope;
 use crate::shard::replies::Head;
-use crate::wire::{
-    BatchTerms, BatchedCommand, BatchedMessage, BatchedReply, CommandBatchBuilder, Confirm,
-    KeyAccess, ReplyBatch, ReplyBatchBuilder,
-};
 
 /// Where a command runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -24,6 +24,12 @@ mod replies;
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::{Feature, MemberNumber, Slot};
+use ringdove_protocol::wire::{
+    BatchedCommand, BatchedMessage, BatchedReply, CommandBatch, CommandRunner, KeyAccess, Level,
+    Options, REPLY_BYTES_MAX, ReplyBatchBuilder,
+};
+
 use super::Shard;
 use super::event::BatchOrigin;
 use super::get::confirm::{Reason, is_confirmed_by_sender, on_confirm};
@@ -31,12 +37,7 @@ use super::in_flight::continuations::WriteEnd;
 use super::in_flight::verdict::Verdict;
 use super::in_flight::waiting::Waiting;
 use super::replies::{Head, ReplyTo};
-use crate::ring::{Feature, MemberNumber, Slot};
 use crate::storage::KeyUse;
-use crate::wire::{
-    BatchedCommand, BatchedMessage, BatchedReply, CommandBatch, CommandRunner, KeyAccess, Level,
-    Options, REPLY_BYTES_MAX, ReplyBatchBuilder,
-};
 
 use forward::{ForwardedBatch, Outgoing, Place, place_of};
 use replica::{Effort, Replica, Written};

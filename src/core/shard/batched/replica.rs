@@ -4,10 +4,15 @@
 //! one write. So it is declined if its key has siblings, has something expired, waits for the disk or
 //! for another command, or needs read repair.
 
-use crate::causality::{Dot, DotSet};
-use crate::key::{Key, is_serial};
-use crate::ring::{Token, View};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::{Dot, DotSet};
+use ringdove_protocol::key::{Key, is_serial};
+use ringdove_protocol::ring::{Token, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    BatchedCommand, Command, CommandResult, Commands, ConfirmedReplica, Expiry, KeyAccess,
+    PlainKey, PutRef, REPLY_BYTES_MAX, Request, Write,
+};
+
 use crate::shard::Shard;
 use crate::shard::commands::no_op::found_part_done;
 use crate::shard::commands::write_rules::{
@@ -21,10 +26,6 @@ use crate::shard::in_flight::verdict::Verdict;
 use crate::shard::put::{FastBatch, FastDelete};
 use crate::shard::replies::ReplyTo;
 use crate::storage::FoundKey;
-use crate::wire::{
-    BatchedCommand, Command, CommandResult, Commands, ConfirmedReplica, Expiry, KeyAccess,
-    PlainKey, PutRef, REPLY_BYTES_MAX, Request, Write,
-};
 
 /// What a command has written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

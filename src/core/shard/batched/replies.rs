@@ -1,10 +1,11 @@
 //! Sends the replies of batched commands to where their batch has come from.
 
-use crate::ring::MemberNumber;
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{BatchedMessage, ReplyBatchBuilder};
+
 use crate::shard::core::Core;
 use crate::shard::event::{BatchOrigin, Effect};
 use crate::shard::replies::Head;
-use crate::wire::{BatchedMessage, ReplyBatchBuilder};
 
 /// The sender of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

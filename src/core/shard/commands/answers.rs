@@ -1,19 +1,19 @@
 //! Answers typed requests, each in the form that its client expects.
 
 use bytes::Bytes;
-
-use super::group::{Group, Job};
-use super::{Coordinator, plain_in_serial};
-use crate::causality::{DotSet, Meta, Value};
-use crate::ring::Token;
-use crate::shard::get::Purpose;
-use crate::shard::in_flight::typed::{ReplyForm, timeout_ms};
-use crate::shard::replies::ReplyTo;
-use crate::types::DataType;
-use crate::wire::{
+use ringdove_protocol::causality::{DotSet, Meta, Value};
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{
     CommandResult, Description, FailureReason, GetReply, Outcome, PutReply, Read, Request,
     Response, Results, Source, literal,
 };
+
+use super::group::{Group, Job};
+use super::{Coordinator, plain_in_serial};
+use crate::shard::get::Purpose;
+use crate::shard::in_flight::typed::{ReplyForm, timeout_ms};
+use crate::shard::replies::ReplyTo;
 
 /// The answer of a write that is done, or of one whose outcome is unknown.
 fn put_reply(outcome: Outcome, (owners, needed): (u8, u8)) -> PutReply {

@@ -8,11 +8,12 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::{MemberNumber, Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{FailureReason, literal};
+
 use super::Coordinator;
 use super::group::{Group, Stage};
-use crate::ring::{MemberNumber, Slot, View};
-use crate::rules::{Rule, holds};
-use crate::wire::{FailureReason, literal};
 
 /// How long a group waits for writes in flight before it pulls the slot.
 const IN_FLIGHT_WAIT: Duration = Duration::from_millis(2);

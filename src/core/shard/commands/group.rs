@@ -3,14 +3,15 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use ringdove_protocol::causality::{Dot, DotSet};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token, View};
+use ringdove_protocol::wire::{CommandResult, Notification};
+
 use super::turn::TurnState;
-use crate::causality::{Dot, DotSet};
-use crate::key::Key;
-use crate::ring::{Slot, Token, View};
 use crate::shard::execution::Progress;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, Terms, TypedRequest};
 use crate::storage::Position;
-use crate::wire::{CommandResult, Notification};
 
 /// One request of a group.
 #[derive(Debug)]

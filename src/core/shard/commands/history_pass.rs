@@ -14,24 +14,24 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use super::Coordinator;
-use crate::causality::Entry;
-use crate::key::Key;
-use crate::ring::steps::{Report, Stage};
-use crate::ring::{
+use ringdove_protocol::causality::Entry;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::steps::{Report, Stage};
+use ringdove_protocol::ring::{
     BucketPattern, CLOCK_SKEW_MAX_MS, Epoch, Policies, Preparation, PreparationStep, Retention,
     Slot, Token,
 };
-use crate::rules::{Rule, holds};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{Part, Subject, Subkey, VersionName};
+use ringdove_protocol::wire::{Command, HistoryCommand, Level, Options};
+
+use super::Coordinator;
 use crate::shard::core::Core;
 use crate::shard::event::Effect;
 use crate::shard::expiry::{Credit, has_confirmations, has_turn};
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
 use crate::shard::replies::ReplyTo;
 use crate::storage::{Position, ValuePointer};
-use crate::types::{Part, Subject, Subkey, VersionName};
-use crate::wire::{Command, HistoryCommand, Level, Options};
 
 /// The most entries that one step looks at.
 const ENTRIES_PER_STEP: usize = 512;

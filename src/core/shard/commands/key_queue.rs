@@ -15,15 +15,16 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Level, Options, Request, Write};
+
 use super::group::{Group, Stage};
 use super::turn::Phase;
 use super::{Coordinator, State};
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
 use crate::shard::in_flight::continuations::{PendingRenewal, Ready};
 use crate::shard::in_flight::typed::timeout_ms;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{Level, Options, Request, Write};
 
 /// How long a serial group holds up other writes. A proposal that takes longer lacks its majority.
 const SERIAL_HOLD_MAX: Duration = Duration::from_secs(1);

@@ -19,7 +19,7 @@
 //! Other writes wait for an open decision, and for a command in several steps (`key_queue`).
 //!
 //! Invariant: a request's survey begins after the request has arrived, and once a request has
-//! written anything it is never refused. Not here: how the types are stored (`crate::types`).
+//! written anything it is never refused. Not here: how the types are stored (`ringdove_protocol::types`).
 
 mod answers;
 mod catch_up;
@@ -40,6 +40,9 @@ pub(super) mod write_rules;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::ring::{Epoch, Slot, Token};
+
 use super::anti_entropy::AntiEntropy;
 use super::core::Core;
 use super::forward::Forwards;
@@ -48,8 +51,6 @@ use super::get::confirm::Confirmations;
 use super::hints::Hints;
 use super::in_flight::waiting::Waiting;
 use super::put::Puts;
-use crate::causality::DotSet;
-use crate::ring::{Epoch, Slot, Token};
 
 use group::{Group, OpenSurvey};
 use key_queue::{KeyQueue, QueuedWrite};

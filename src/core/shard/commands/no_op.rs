@@ -4,20 +4,21 @@
 //! replica. Usually the survey has shown that enough replicas have the whole slot on their disks, and
 //! the write is answered at once. Otherwise it is followed by a strict batch, which a replica
 //! acknowledges only when it has all that the coordinator had. If nothing was written, that batch is
-//! a [barrier](crate::wire::WriteBatch::barrier).
+//! a [barrier](ringdove_protocol::wire::WriteBatch::barrier).
 //!
 //! Invariant: unless it is available, such a write succeeds only if its read level of replicas has
 //! answered, and its write level of replicas has what it found. No fallback counts, because a hint
 //! carries only what was written.
 
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Command, CommandResult, Commands, FailureReason, Level, literal};
+
 use super::Coordinator;
 use super::group::{Group, Job};
-use crate::rules::{Rule, holds};
 use crate::shard::in_flight::typed::{Agreement, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::quorum::zones::replicas_needed;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{Command, CommandResult, Commands, FailureReason, Level, literal};
 
 /// Whether it depends on the key's content that a command writes all that it names.
 fn is_conditional(command: &Command) -> bool {

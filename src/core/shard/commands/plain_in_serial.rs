@@ -5,18 +5,18 @@
 //! it replaces all that the key has.
 
 use bytes::Bytes;
-
-use super::Coordinator;
-use crate::causality::DotSet;
-use crate::key::Key;
-use crate::ring::Token;
-use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
-use crate::shard::replies::ReplyTo;
-use crate::types::DataType;
-use crate::wire::{
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{
     Basis, Command, CommandError, CommandResult, Condition, FailureReason, GetReply, Level,
     Options, PutReply, Read, Renew, Response, Write, literal,
 };
+
+use super::Coordinator;
+use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
+use crate::shard::replies::ReplyTo;
 
 impl Coordinator<'_> {
     pub(in crate::shard) fn begin_serial_read(&mut self, reply_to: ReplyTo, read: Read) {

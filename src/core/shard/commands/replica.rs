@@ -8,15 +8,16 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::causality::{Delta, DotSet, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Scope, Token};
+use ringdove_protocol::wire::{BatchRef, Decline, PeerMessage, StoreReason, WriteBatch};
+
 use super::Coordinator;
 use super::catch_up::PULL_INTERVAL;
-use crate::causality::{Delta, DotSet, Value};
-use crate::key::Key;
-use crate::ring::{MemberNumber, Scope, Token};
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::put::replica_write::report_on_overwrite;
 use crate::shard::replies::Head;
-use crate::wire::{BatchRef, Decline, PeerMessage, StoreReason, WriteBatch};
 
 /// How long a replica waits for writes in flight before it pulls the slot. Its acknowledgement is
 /// often not needed, so it waits longer than a coordinator.

@@ -5,21 +5,22 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    Command, FailureCode, FailureReason, HistoryCommand, Level, Options, Outcome, Response, literal,
+};
+
 use super::Coordinator;
 use super::group::{Group, Job, Stage};
 use super::write_rules::{BatchBasis, Room, log_bytes, members_named, members_stored};
-use crate::causality::DotSet;
 use crate::expiry::commands::{Request, Treatment};
-use crate::rules::{Rule, holds};
 use crate::shard::execution::{Draft, Execution, Progress, Stop};
 use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::in_flight::gate::Held;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{
-    Command, FailureCode, FailureReason, HistoryCommand, Level, Options, Outcome, Response, literal,
-};
 
 /// The pause between two steps of a request that writes nothing, in which other keys are served.
 pub(super) const STEP_PAUSE: Duration = Duration::from_micros(100);

@@ -7,15 +7,16 @@
 //! Invariant: a sweep whose slot is not confirmed makes its own survey, which waits for the replicas
 //! and catches up with them.
 
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::Level;
+
 use super::Coordinator;
-use crate::causality::DotSet;
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
 use crate::shard::expiry::has_confirmations;
 use crate::shard::get::confirm::Reason;
 use crate::shard::in_flight::typed::{Survey, TypedRequest};
 use crate::shard::in_flight::verdict::Verdict;
-use crate::wire::Level;
 
 /// The sweeps that share a confirmation.
 #[derive(Debug, Default)]

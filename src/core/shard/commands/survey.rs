@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::wire::{Get, HistoryCommand, Level, Options, Read};
 
 use super::Coordinator;
 use super::catch_up::PULL_INTERVAL;
 use super::group::{Group, Job, OpenSurvey, Stage};
 use super::no_op::may_find_nothing;
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 use crate::shard::get::Purpose;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, Terms, TypedRequest, timeout_ms};
 use crate::shard::replies::ReplyTo;
-use crate::wire::{Get, HistoryCommand, Level, Options, Read};
 
 /// The longest wait for the previous survey of a key. A slow one must not delay all that follow.
 const GATHER_MAX: Duration = Duration::from_millis(5);
@@ -205,7 +205,7 @@ impl Coordinator<'_> {
     }
 
     /// Records the stable clock that a group has found.
-    pub(super) fn note_stable(&mut self, slot: Slot, clock: crate::causality::DotSet) {
+    pub(super) fn note_stable(&mut self, slot: Slot, clock: ringdove_protocol::causality::DotSet) {
         self.state.stable.insert(slot, (self.core.replica_set_epoch(slot), clock));
     }
 }

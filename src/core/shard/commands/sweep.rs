@@ -14,19 +14,20 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::Subkey;
+use ringdove_protocol::types::{EXPIRY_WRITER, REPAIR_WRITER};
+use ringdove_protocol::wire::{Level, Options};
+
 use super::Coordinator;
 use crate::expiry::background::removal_time;
-use crate::key::Key;
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::expiry::{Credit, has_confirmations, has_turn};
 use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest};
 use crate::shard::replies::ReplyTo;
 use crate::storage::{Due, Position};
-use crate::types::Subkey;
-use crate::types::{EXPIRY_WRITER, REPAIR_WRITER};
-use crate::wire::{Level, Options};
 
 /// The most keys that are being swept at a time. Each waits for an fsync, so this bounds the rate.
 const SWEEPS_IN_FLIGHT_MAX: usize = 128;

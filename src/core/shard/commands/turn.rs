@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use crate::causality::{Dot, DotSet};
-use crate::ring::Epoch;
-use crate::wire::Mark;
+use ringdove_protocol::causality::{Dot, DotSet};
+use ringdove_protocol::ring::Epoch;
+use ringdove_protocol::wire::Mark;
 
 /// The step of the protocol that a group is in.
 #[derive(Debug, Default)]

@@ -4,13 +4,14 @@
 //! Requests (`run`) and batched commands (`shard::batched`) both follow them. Not here: what
 //! becomes of a command that finds no room. A request fails, and a batched command is declined.
 
-use crate::causality::DotSet;
-use crate::key::Key;
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Command, Commands, FailureReason, RECORD_BYTES, WriteBatch};
+
 use crate::shard::core::Core;
 use crate::shard::execution::Draft;
-use crate::wire::{Command, Commands, FailureReason, RECORD_BYTES, WriteBatch};
 
 /// How many members the commands name.
 #[inline]

@@ -5,14 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::key;
+use ringdove_protocol::ring::{MemberNumber, Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::WAIT_MS_MAX;
+
 use super::Core;
 use super::journal::Journal;
-use crate::causality::DotSet;
-use crate::key;
-use crate::ring::{MemberNumber, Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::shard::in_flight::continuations::Ready;
-use crate::wire::WAIT_MS_MAX;
 
 /// From this length on, a wait ends at a whole second.
 const LONG_WAIT_MS: u32 = 10_000;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ring::{SLOTS, Slot};
+use ringdove_protocol::ring::{SLOTS, Slot};
 
 const WORD_BITS: u16 = u64::BITS as u16;
 

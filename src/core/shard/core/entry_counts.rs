@@ -9,11 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::causality::Entry;
-use crate::key::Key;
-use crate::ring::{Slot, Token};
+use ringdove_protocol::causality::Entry;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::types::DataType;
+
 use crate::storage::Store;
-use crate::types::DataType;
 use std::ops::Bound::{Excluded, Unbounded};
 
 /// The most residues of one slot that a round looks at. A large collection can have a million.

@@ -9,8 +9,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::ring::CLOCK_SKEW_MAX_MS;
-use crate::rules::{Rule, holds};
+use ringdove_protocol::ring::CLOCK_SKEW_MAX_MS;
+use ringdove_protocol::rules::{Rule, holds};
 
 /// The highest stamp that a node has seen. Its shards share it, because the writes of one connection
 /// may go to any of them.

@@ -12,11 +12,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::causality::DotSet;
-use crate::ring::{MemberNumber, Ring, Slot, View};
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::ring::{MemberNumber, Ring, Slot, View};
+use ringdove_protocol::wire::JournalPosition;
+
 use crate::shard::config::ShardConfig;
 use crate::storage::{JournalEnd, LogEnd, SavedJournal, Store};
-use crate::wire::JournalPosition;
 
 /// The most records in a chunk, which is the unit in which old ones are dropped.
 const CHUNK_RECORDS_MAX: usize = 1024;
@@ -26,7 +27,7 @@ const PREDECESSORS_MAX: usize = 16;
 /// Consecutive records.
 #[derive(Debug, Default)]
 struct Chunk {
-    /// The keys, each as [`Key::as_bytes`](crate::key::Key::as_bytes).
+    /// The keys, each as [`Key::as_bytes`](ringdove_protocol::key::Key::as_bytes).
     bytes: Vec<u8>,
     /// Where each key ends.
     ends: Vec<u32>,
@@ -114,7 +115,7 @@ impl Journal {
         self.numbers = saved.first..saved.first;
         self.read_to = saved.first;
         for key in saved.keys {
-            self.push(crate::key::parts(key), config);
+            self.push(ringdove_protocol::key::parts(key), config);
             // Unread records of one key would be merged, which would change the numbers.
             self.read_to = self.numbers.end;
         }
@@ -132,7 +133,7 @@ impl Journal {
         self.numbers.clone()
     }
 
-    /// The key of a record that is kept, as [`Key::as_bytes`](crate::key::Key::as_bytes).
+    /// The key of a record that is kept, as [`Key::as_bytes`](ringdove_protocol::key::Key::as_bytes).
     pub(in crate::shard) fn key(&self, number: u64) -> &[u8] {
         let index = (number - self.numbers.start) as usize;
         self.chunks[index / self.chunk_records].key(index % self.chunk_records)
@@ -154,7 +155,7 @@ impl Journal {
     pub(in crate::shard) fn push(&mut self, (bucket, key): (&[u8], &[u8]), config: &ShardConfig) {
         // The members of a collection are changed in a row, and one unread record is enough.
         if self.read_to < self.numbers.end
-            && crate::key::parts(self.key(self.numbers.end - 1)) == (bucket, key)
+            && ringdove_protocol::key::parts(self.key(self.numbers.end - 1)) == (bucket, key)
         {
             return;
         }

@@ -29,6 +29,11 @@ use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
+use ringdove_protocol::causality::{Dot, Renewal};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Feature, MemberNumber, Slot, View};
+use ringdove_protocol::types::Subkey;
+use ringdove_protocol::wire::ScriptEngine;
 
 use super::config::ShardConfig;
 use super::event::{Effect, Now};
@@ -45,13 +50,8 @@ use super::in_flight::reply_to::ReplyTo;
 use super::in_flight::send_buffer::SendBuffer;
 use super::in_flight::waiting::RequestIds;
 use super::metrics::Metrics;
-use crate::causality::{Dot, Renewal};
-use crate::key::Key;
-use crate::ring::{Feature, MemberNumber, Slot, View};
 use crate::shard::flow_control::copy_flow::{CopiedBytes, CopyFlow};
 use crate::storage::{Counters, Store, ValuePointer};
-use crate::types::Subkey;
-use crate::wire::ScriptEngine;
 
 use dot_counters::DotCounters;
 use entry_counts::EntryCounts;

@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::{KeyEvent, Notification, Ttl};
 
 use super::Core;
-use crate::key::Key;
-use crate::ring::Token;
 use crate::shard::event::Effect;
 use crate::shard::in_flight::reply_to::ReplyTo;
-use crate::wire::{KeyEvent, Notification, Ttl};
 
 /// The notifications of the writes in flight.
 #[derive(Debug, Default)]

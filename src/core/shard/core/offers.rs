@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use super::Core;
-use crate::ring::{Epoch, MemberNumber, Slot};
-use crate::shard::in_flight::reply_to::Head;
-use crate::wire::{
+use ringdove_protocol::ring::{Epoch, MemberNumber, Slot};
+use ringdove_protocol::wire::{
     self, AntiEntropyPage, CopyMessage, Frame, Offer, OfferContent, PeerMessage, Store,
 };
+
+use super::Core;
+use crate::shard::in_flight::reply_to::Head;
 
 /// No further page is begun while the offered pages have this many bytes.
 const PAGE_BYTES_MAX: usize = 128 << 20;

@@ -9,11 +9,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::types::{DataType, Order, Section, Subkey};
 
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 use crate::storage::{Position, Store};
-use crate::types::{DataType, Order, Section, Subkey};
 
 /// The most members in all orders of a shard, apart from the one in use. Each takes about 130 bytes
 /// and its name.
@@ -144,8 +144,9 @@ impl Orders {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::types::Score;
+
     use super::*;
-    use crate::types::Score;
 
     /// Reads a sorted set with this many members, and returns whether its order had been kept.
     fn read(orders: &mut Orders, name: &str, members: usize) -> bool {

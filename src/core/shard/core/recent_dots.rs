@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use crate::causality::Dot;
-use crate::ring::{SLOTS, Slot};
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::ring::{SLOTS, Slot};
 
 /// How long before the last contact the record begins at least. Frames that were in a socket's buffer
 /// at the time of the snapshot are still read after the rollback.

@@ -9,11 +9,10 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-
-use crate::causality::{Actor, Dot, DotSet};
-use crate::key::Key;
-use crate::ring::Slot;
-use crate::types::Subkey;
+use ringdove_protocol::causality::{Actor, Dot, DotSet};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::types::Subkey;
 
 /// The most bytes of the list of a shard, and what a write takes besides its key.
 const BYTES_MAX: usize = 2 << 20;

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ring::{MemberNumber, Partition, Scope, Slot, View, enough};
+use ringdove_protocol::ring::{MemberNumber, Partition, Scope, Slot, View, enough};
 
 /// The slots that have not caught up.
 #[derive(Debug, Default)]

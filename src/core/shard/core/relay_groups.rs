@@ -4,7 +4,7 @@
 //! at most one replica of the partition. Not here: which member of a group is the relay
 //! (`flow_control::relays`).
 
-use crate::ring::{Feature, MemberNumber, Partition, View};
+use ringdove_protocol::ring::{Feature, MemberNumber, Partition, View};
 
 /// The members of one other zone that are up and get the writes of a partition. There are at least
 /// two.

@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::{COPIES_MAX, Epoch, Member, MemberNumber, Partition, Slot, View};
+use ringdove_protocol::wire::{Level, Options};
+
 use super::relay_groups::RelayGroup;
-use crate::ring::{COPIES_MAX, Epoch, Member, MemberNumber, Partition, Slot, View};
 use crate::shard::flow_control::slow_peers::SlowPeers;
-use crate::wire::{Level, Options};
 
 /// The most other replicas that the table holds for a partition. A partition with more always takes
 /// the slow path.

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::ring::steps::Report;
-use crate::ring::{Duty, Epoch, MemberNumber, Ring, Scope, Slot};
+use ringdove_protocol::ring::steps::Report;
+use ringdove_protocol::ring::{Duty, Epoch, MemberNumber, Ring, Scope, Slot};
 
 /// The slots that this shard must copy for replica set changes, and the steps that it has reported.
 #[derive(Debug, Default)]

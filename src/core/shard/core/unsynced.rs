@@ -4,11 +4,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::ring::{MemberNumber, SLOTS, Token};
+use ringdove_protocol::ring::{MemberNumber, SLOTS, Token};
+use ringdove_protocol::wire::{Clocks, PeerMessage, Response};
+
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::in_flight::reply_to::{Head, ReplyTo};
 use crate::storage::Batch;
-use crate::wire::{Clocks, PeerMessage, Response};
 
 /// The continuations that wait for an fsync.
 #[derive(Debug, Default)]

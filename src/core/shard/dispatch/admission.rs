@@ -5,10 +5,16 @@
 
 use std::time::Duration;
 
-use crate::causality::DotSet;
-use crate::key::{Key, VALUE_BYTES_MAX};
-use crate::ring::{Token, View};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
+use ringdove_protocol::ring::{Token, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    self, Action, Basis, ClusterRequest, Commands, Decline, FailureReason, Header, KeyBounds,
+    KeyQuery, Keyed, Kind, PeerMessage, Put, Question, Request, Requirement, SideEffect, Watch,
+    Write, literal,
+};
+
 use crate::shard::Shard;
 use crate::shard::event::Now;
 use crate::shard::forward::reconnect::Admitted;
@@ -19,11 +25,6 @@ use crate::shard::metrics::Metrics;
 use crate::shard::quorum::zones;
 use crate::shard::replies::{Head, ReplyTo};
 use crate::shard::watch::WatchTerms;
-use crate::wire::{
-    self, Action, Basis, ClusterRequest, Commands, Decline, FailureReason, Header, KeyBounds,
-    KeyQuery, Keyed, Kind, PeerMessage, Put, Question, Request, Requirement, SideEffect, Watch,
-    Write, literal,
-};
 
 impl Shard {
     /// Refuses a request about a key that has reached the wrong shard, or that there is no room

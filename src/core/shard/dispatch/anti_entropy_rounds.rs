@@ -7,7 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::ring::{MemberNumber, View};
+use ringdove_protocol::ring::{MemberNumber, View};
+
 use crate::shard::Shard;
 
 impl Shard {

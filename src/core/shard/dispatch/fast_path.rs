@@ -34,9 +34,14 @@
 
 use std::time::Duration;
 
-use crate::causality::Resolve;
-use crate::key::is_serial;
-use crate::ring::{Feature, MemberNumber, Token};
+use ringdove_protocol::causality::Resolve;
+use ringdove_protocol::key::is_serial;
+use ringdove_protocol::ring::{Feature, MemberNumber, Token};
+use ringdove_protocol::wire::{
+    self, BatchRef, FailureCode, Frame, Header, Kind, MessageRef, Options, Payload, PutRef, Relay,
+    RelayRef, Relayed, Request, Response,
+};
+
 use crate::shard::Shard;
 use crate::shard::event::{Effect, Event, Now, Origin};
 use crate::shard::fast_path_switch::is_enabled;
@@ -46,10 +51,6 @@ use crate::shard::in_flight::send_buffer::To;
 use crate::shard::put::relay::pass_on_fast;
 use crate::shard::put::replica_write::store_fast;
 use crate::shard::replies::{Head, ReplyTo};
-use crate::wire::{
-    self, BatchRef, FailureCode, Frame, Header, Kind, MessageRef, Options, Payload, PutRef, Relay,
-    RelayRef, Relayed, Request, Response,
-};
 
 /// The sender of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,8 +5,13 @@
 //! is then handled from its beginning, as if it had just arrived. The wait counts against a
 //! request's timeout.
 
-use crate::key::Key;
-use crate::ring::Token;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::types::{Subject, Subkey};
+use ringdove_protocol::wire::{
+    Action, FailureReason, Frame, List, Payload, PeerMessage, Request, SideEffect,
+};
+
 use crate::shard::anti_entropy::position;
 use crate::shard::core::Core;
 use crate::shard::event::Event;
@@ -14,8 +19,6 @@ use crate::shard::in_flight::gate::{Held, HeldRequest};
 use crate::shard::keys::warm_list;
 use crate::shard::replies::ReplyTo;
 use crate::storage::ReadTicket;
-use crate::types::{Subject, Subkey};
-use crate::wire::{Action, FailureReason, Frame, List, Payload, PeerMessage, Request, SideEffect};
 
 /// The rows that a member's message needs.
 enum Rows<'a> {

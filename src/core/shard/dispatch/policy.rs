@@ -4,12 +4,13 @@
 //! request is final, and coordinators and replicas know nothing of policies. Not here: what a
 //! policy changes (`wire`).
 
-use crate::key::bucket_of;
-use crate::ring::{BucketPolicy, Feature, Policies, Scope};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::key::bucket_of;
+use ringdove_protocol::ring::{BucketPolicy, Feature, Policies, Scope};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{MessageRef, Options, Request};
+
 use crate::shard::Shard;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{MessageRef, Options, Request};
 
 impl Shard {
     /// The policies for a request from this sender, unless there are none.

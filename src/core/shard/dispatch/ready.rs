@@ -5,10 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::causality::Dot;
-use crate::key::Key;
-use crate::ring::{Slot, Token};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    Decline, FailureCode, FailureReason, Level, PeerMessage, Request, literal,
+};
+
 use crate::shard::Shard;
 use crate::shard::anti_entropy::{decline_page, push_values, send_page};
 use crate::shard::expiry::note_expiries;
@@ -18,7 +22,6 @@ use crate::shard::in_flight::loads::{Load, Values};
 use crate::shard::repair::read_repair::send_repairs;
 use crate::shard::replies::ReplyTo;
 use crate::storage::ValuePointer;
-use crate::wire::{Decline, FailureCode, FailureReason, Level, PeerMessage, Request, literal};
 
 impl Shard {
     /// Runs the queued continuations, and those that they queue, until none is left.

@@ -5,8 +5,13 @@
 
 use std::time::Duration;
 
-use crate::causality::DotSet;
-use crate::ring::{MemberNumber, Token, View};
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::ring::{MemberNumber, Token, View};
+use ringdove_protocol::wire::{
+    CopyMessage, Decline, ExchangeRole, FailureReason, Fetched, Frame, Kind, Payload, PeerMessage,
+    Request, Response, Traffic,
+};
+
 use crate::shard::Shard;
 use crate::shard::core::replica_table::ReplicaTable;
 use crate::shard::event::{Effect, Event, Now, Origin};
@@ -21,10 +26,6 @@ use crate::shard::put::relay;
 use crate::shard::put::replica_write::on_store;
 use crate::shard::rebalancing::slot_reset::is_stale_beside;
 use crate::shard::replies::{Head, ReplyTo};
-use crate::wire::{
-    CopyMessage, Decline, ExchangeRole, FailureReason, Fetched, Frame, Kind, Payload, PeerMessage,
-    Request, Response, Traffic,
-};
 
 /// How much later a timer fires again if its handler has left it due.
 const TIMER_POSTPONEMENT: Duration = Duration::from_millis(1);

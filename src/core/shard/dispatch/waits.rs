@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
-use crate::ring::{MemberNumber, View};
+use ringdove_protocol::ring::{MemberNumber, View};
+use ringdove_protocol::wire::{FailureReason, Response, WaitMessage};
+
 use crate::shard::Shard;
 use crate::shard::replies::{Head, ReplyTo};
-use crate::wire::{FailureReason, Response, WaitMessage};
 
 impl Shard {
     /// Refuses a request that would wait for a change if too many do so already.

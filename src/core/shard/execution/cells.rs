@@ -3,17 +3,17 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Entry, Meta, Value, ValueRef};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{
+    Authorship, Cell, Content, DataType, Run, Section, Subkey, base_of, list, versions_of,
+};
+use ringdove_protocol::wire::{CommandError, StoredLease};
 
 use super::{Execution, Stop};
-use crate::causality::{Delta, Dot, DotSet, Entry, Meta, Value, ValueRef};
-use crate::key::Key;
 use crate::shard::fast_path_switch::is_enabled;
 use crate::shard::replies::sizes::{DOT_BYTES, encoded_set_bytes};
 use crate::storage::ValuePointer;
-use crate::types::{
-    Authorship, Cell, Content, DataType, Run, Section, Subkey, base_of, list, versions_of,
-};
-use crate::wire::{CommandError, StoredLease};
 
 /// Reading this many bytes counts as one more step.
 const BYTES_PER_STEP: u32 = 4096;

@@ -8,12 +8,13 @@
 
 use std::collections::BTreeSet;
 
+use ringdove_protocol::causality::{Dot, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{DataType, Subkey};
+use ringdove_protocol::wire::Command;
+
 use super::{Execution, Stop};
-use crate::causality::{Dot, Value};
-use crate::key::Key;
 use crate::storage::{StoreError, ValuePointer};
-use crate::types::{DataType, Subkey};
-use crate::wire::Command;
 
 /// The most bytes that are read for one attempt, unless a single value has more.
 const WARMED_BYTES_MAX: u64 = 4 << 20;

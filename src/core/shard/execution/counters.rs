@@ -13,17 +13,18 @@
 //! - The delete waits until the stable clock has the inheritance. So no replica can ever have the
 //!   delete without it.
 
-use super::cells::StoredCell;
-use super::{Execution, Stop};
-use crate::causality::{Dot, Entry, Meta, Value};
-use crate::key::Key;
-use crate::rules::{Rule, holds};
-use crate::storage::ValuePointer;
-use crate::types::{
+use ringdove_protocol::causality::{Dot, Entry, Meta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{
     Amount, Cell, Content, DataType, Decimal, Precedence, Run, RunState, Score, Subkey, base_of,
     encode_member, parse_integer,
 };
-use crate::wire::{CommandError, CommandResult, Increment, ScoreConditions};
+use ringdove_protocol::wire::{CommandError, CommandResult, Increment, ScoreConditions};
+
+use super::cells::StoredCell;
+use super::{Execution, Stop};
+use crate::storage::ValuePointer;
 
 /// A stable clock is asked for when a cell has this many runs of folded actors.
 const FOLDED_RUNS_MAX: usize = 2;

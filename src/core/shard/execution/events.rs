@@ -5,12 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use super::{Execution, Progress, Stop};
-use crate::key::Key;
-use crate::types::{DataType, Range};
-use crate::wire::{
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{DataType, Range};
+use ringdove_protocol::wire::{
     Command, CommandResult, End, Expiry, Increment, KeyEvent, ListCommand, Notification,
 };
+
+use super::{Execution, Progress, Stop};
 
 /// What is known of a command's earlier steps.
 #[derive(Debug, Clone, Copy)]
@@ -141,7 +142,8 @@ impl Execution<'_> {
                 let target = self.other_key(target);
                 let is_own = target == *self.key;
                 self.with_key(&target, |it| {
-                    let existed = is_own || it.member_count(crate::types::list::ELEMENTS) > 1;
+                    let existed =
+                        is_own || it.member_count(ringdove_protocol::types::list::ELEMENTS) > 1;
                     it.note_change(Some(by_end(*to, KeyEvent::LPush, KeyEvent::RPush)), existed);
                 });
                 self.note_change(own_event(command, result), true);

@@ -2,13 +2,13 @@
 //! requests, on a scratch copy.
 
 use bytes::Bytes;
+use ringdove_protocol::types::{Content, DataType};
+use ringdove_protocol::wire::{
+    Command, CommandError, CommandResult, Condition, Expiry, HistoryCommand, ScoreConditions,
+};
 
 use super::cold_values::Restart;
 use super::{Execution, Progress, Stop};
-use crate::types::{Content, DataType};
-use crate::wire::{
-    Command, CommandError, CommandResult, Condition, Expiry, HistoryCommand, ScoreConditions,
-};
 
 impl Execution<'_> {
     /// Runs all commands of a serial request at once, after deleting what has expired. It stops

@@ -10,17 +10,18 @@
 //! Invariant: a TTL record is deleted only after the values that it has ended, and only by a copy
 //! that has all that its writer had seen.
 
+use ringdove_protocol::causality::{Delta, Dot, Entry, Meta, Renewal, Value, later};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{
+    DataType, Section, Subkey, TtlChange, TtlRecord, TtlRecords, base_of, missed_renewal,
+};
+
 use super::{ENDED_AT, Execution, Hidden, Progress, Stop, Visible};
-use crate::causality::{Delta, Dot, Entry, Meta, Renewal, Value, later};
 use crate::expiry::background::HeldTtlRecord;
-use crate::key::Key;
-use crate::rules::{Rule, holds};
 use crate::shard::local_replica::written::written_with;
 use crate::shard::local_replica::{is_number, may_be_number};
 use crate::storage::ValuePointer;
-use crate::types::{
-    DataType, Section, Subkey, TtlChange, TtlRecord, TtlRecords, base_of, missed_renewal,
-};
 
 impl Execution<'_> {
     /// The key of the TTL record's entry, and its values.

@@ -3,9 +3,10 @@
 //! Nothing is stored for that: fields are sorted by the timestamps and dots of their values, which all
 //! replicas agree on. So a field moves to the end when it is written again.
 
+use ringdove_protocol::types::{Content, DataType, SMALL_HASH_FIELDS_MAX};
+use ringdove_protocol::wire::{CommandResult, MEMBER_OVERHEAD, Member};
+
 use super::{Execution, Stop};
-use crate::types::{Content, DataType, SMALL_HASH_FIELDS_MAX};
-use crate::wire::{CommandResult, MEMBER_OVERHEAD, Member};
 
 /// A small hash takes at most this part of a frame, so that it comes in one answer.
 const FRAME_SHARE: u64 = 8;

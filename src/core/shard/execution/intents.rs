@@ -6,14 +6,17 @@
 //!
 //! Invariant: a commit cannot fail for its size, because its commands have fitted with room to spare.
 
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Meta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::Subkey;
+use ringdove_protocol::wire::{
+    Attempt, Command, CommandResult, Commands, CommitStep, Intent, PreparedWork,
+};
+
 use super::cold_values::Restart;
 use super::{Execution, Stop};
-use crate::causality::{Delta, Dot, DotSet, Meta, Value};
-use crate::key::Key;
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
-use crate::types::Subkey;
-use crate::wire::{Attempt, Command, CommandResult, Commands, CommitStep, Intent, PreparedWork};
 
 const DONE: CommandResult = CommandResult::Count(1);
 const UNMET: CommandResult = CommandResult::Unmet(None);

@@ -1,13 +1,13 @@
 //! The commands for whole keys and for strings.
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Delta, Dot, Entry, Meta, Value, later};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{DataType, KeptTtl, Section, Subkey};
+use ringdove_protocol::wire::{CommandResult, Conditions, Description, Expiry, literal};
 
 use super::{Execution, Progress, Stop};
-use crate::causality::{Delta, Dot, Entry, Meta, Value, later};
-use crate::key::Key;
 use crate::storage::ValuePointer;
-use crate::types::{DataType, KeptTtl, Section, Subkey};
-use crate::wire::{CommandResult, Conditions, Description, Expiry, literal};
 
 impl Execution<'_> {
     pub(super) fn describe(&mut self) -> Result<Option<Description>, Stop> {

@@ -3,9 +3,12 @@
 //! Invariant: a renewal writes a new value. An expiry in progress covers only the old one, so
 //! it cannot end a lease that was renewed in time.
 
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{
+    CommandError, CommandResult, Expiry, LeaseCommand, StoredLease, literal,
+};
+
 use super::{Execution, Progress, Stop};
-use crate::types::DataType;
-use crate::wire::{CommandError, CommandResult, Expiry, LeaseCommand, StoredLease, literal};
 
 impl Execution<'_> {
     pub(super) fn lease(&mut self, command: &LeaseCommand) -> Result<CommandResult, Stop> {

@@ -6,11 +6,11 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use ringdove_protocol::types::list::{ELEMENTS, HEAD, field};
+use ringdove_protocol::types::{Content, DataType, Precedence, Score, encode_member};
+use ringdove_protocol::wire::{CommandError, CommandResult, End, ListCommand};
 
 use super::{Execution, Stop};
-use crate::types::list::{ELEMENTS, HEAD, field};
-use crate::types::{Content, DataType, Precedence, Score, encode_member};
-use crate::wire::{CommandError, CommandResult, End, ListCommand};
 
 /// The positions of a list's elements. They are empty if the key does not exist.
 type Positions = Range<i64>;

@@ -1,11 +1,11 @@
 //! The commands for the members of hashes, sets and sorted sets that need no order by score.
 
 use bytes::Bytes;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{Content, DataType, Precedence, encode_member};
+use ringdove_protocol::wire::{CommandResult, MEMBER_OVERHEAD, Member, ScoreConditions};
 
 use super::{Execution, Progress, Stop};
-use crate::rules::{Rule, holds};
-use crate::types::{Content, DataType, Precedence, encode_member};
-use crate::wire::{CommandResult, MEMBER_OVERHEAD, Member, ScoreConditions};
 
 impl Execution<'_> {
     pub(super) fn put(

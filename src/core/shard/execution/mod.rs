@@ -35,14 +35,15 @@ mod transaction;
 
 use std::collections::BTreeSet;
 
-use crate::causality::{Actor, Delta, Dot, DotSet, Value};
-use crate::key::Key;
-use crate::ring::Token;
-use crate::shard::core::Core;
-use crate::types::{DataType, KeptTtl};
-use crate::wire::{
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::types::{DataType, KeptTtl};
+use ringdove_protocol::wire::{
     Command, CommandError, CommandResult, Commands, Notification, ScriptBudget, ScriptFailure,
 };
+
+use crate::shard::core::Core;
 use cold_values::{Done, Restart};
 
 /// The most members in each further step of a pass over a whole collection. The first step is

@@ -11,10 +11,10 @@ use std::ops::Range;
 use bytes::Bytes;
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
+use ringdove_protocol::types::{Content, DataType};
+use ringdove_protocol::wire::{CommandError, CommandResult};
 
 use super::{Execution, Stop};
-use crate::types::{Content, DataType};
-use crate::wire::{CommandError, CommandResult};
 
 /// A sample from a collection with up to this many members is drawn from a list of all.
 const LISTED_MAX: u64 = 256;

@@ -7,11 +7,12 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{DataType, Section, Subkey};
+
 use super::Execution;
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
-use crate::key::Key;
 use crate::storage::{Collection, ValuePointer};
-use crate::types::{DataType, Section, Subkey};
 
 /// The segment in the pointers to the values of a scratch copy. No log gets that far.
 const NO_SEGMENT: u32 = u32::MAX;

@@ -4,13 +4,13 @@
 //! when it is abandoned.
 
 use bytes::Bytes;
-
-use super::{Draft, Execution, Stop};
-use crate::key::Key;
-use crate::wire::{
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{
     Command, CommandResult, SCRIPT_BYTES_MAX, Script, ScriptBudget, ScriptFailure, ScriptReply,
     ScriptRun,
 };
+
+use super::{Draft, Execution, Stop};
 
 /// How many steps of a script take about as long as visiting a member.
 const STEPS_PER_MEMBER: u64 = 200;

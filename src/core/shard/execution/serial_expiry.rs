@@ -6,10 +6,11 @@
 //!
 //! Invariant: no turn shows a part of a collection, or anything that an earlier turn found expired.
 
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{Subkey, TtlRecords};
+
 use super::{ENDED_AT, Execution, Hidden, Progress, Stop, Visible};
-use crate::rules::{Rule, holds};
 use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
-use crate::types::{Subkey, TtlRecords};
 
 /// The deletes of one key may fill this part of a frame. A decision may fill half of it.
 const FRAME_SHARE: u64 = 3;

@@ -4,14 +4,14 @@
 //! Invariant: all keys share the request's scratch copy, its time and its limits.
 
 use bytes::Bytes;
-
-use super::{Execution, Progress, Stop};
-use crate::key::Key;
-use crate::ring::Token;
-use crate::types::{DataType, Subkey};
-use crate::wire::{
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::types::{DataType, Subkey};
+use ringdove_protocol::wire::{
     Command, CommandError, CommandResult, Conditions, End, Expiry, Member, ScoreConditions, Sources,
 };
+
+use super::{Execution, Progress, Stop};
 
 impl Execution<'_> {
     /// The key that a command names.

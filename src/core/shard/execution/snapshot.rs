@@ -5,14 +5,14 @@
 //! late. So it spares all later writes, and repeating it, also on another replica, changes nothing.
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Dot, DotSet, Entry};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{DataType, RunState, Section, Subkey};
+use ringdove_protocol::wire::{CommandError, CommandResult, Receipt, SeenRun};
 
 use super::cells::StoredCell;
 use super::{Execution, Progress, Stop};
-use crate::causality::{Dot, DotSet, Entry};
-use crate::key::Key;
 use crate::storage::ValuePointer;
-use crate::types::{DataType, RunState, Section, Subkey};
-use crate::wire::{CommandError, CommandResult, Receipt, SeenRun};
 
 impl Execution<'_> {
     pub(super) fn snapshot(

@@ -1,12 +1,12 @@
 //! The commands that need the members of a sorted set in the order of their scores.
 
 use bytes::Bytes;
+use ringdove_protocol::types::DataType::SortedSet;
+use ringdove_protocol::types::{Content, Order, Range, Score};
+use ringdove_protocol::wire::CommandResult;
 
 use super::{Execution, Progress, Stop};
 use crate::shard::core::orders::CachedOrder;
-use crate::types::DataType::SortedSet;
-use crate::types::{Content, Order, Range, Score};
-use crate::wire::CommandResult;
 
 /// The order of a sorted set with up to this many entries is built for each command, and not kept.
 const UNCACHED_MAX: u64 = 32;

@@ -3,12 +3,12 @@
 //! Invariant: the version of a string is the one that a client computes from a plain read of it.
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Dot, DotSet, Value, as_shown};
+use ringdove_protocol::types::{DataType, Section, Subkey};
+use ringdove_protocol::wire::{KeyState, ShownValue, Version, literal};
 
 use super::{Execution, Stop};
-use crate::causality::{Dot, DotSet, Value, as_shown};
 use crate::shard::local_replica::written::written_with;
-use crate::types::{DataType, Section, Subkey};
-use crate::wire::{KeyState, ShownValue, Version, literal};
 
 /// How many entries are allowed for each member: it has one for each node that has incremented it.
 const ENTRIES_PER_MEMBER_MAX: u64 = 16;

@@ -3,11 +3,12 @@
 //! Nothing can be rolled back. So an upper bound of what the commands will write is worked out
 //! before the first one runs. If that exceeds a limit, a trial on a scratch copy decides.
 
+use ringdove_protocol::types::{DataType, Section, Subkey};
+use ringdove_protocol::wire::{Command, Expiry};
+
 use super::cold_values::Restart;
 use super::{Draft, Execution, Progress, Stop};
 use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
-use crate::types::{DataType, Section, Subkey};
-use crate::wire::{Command, Expiry};
 
 /// An upper bound of what a subkey adds to its key and member, and of a run's value.
 const SUBKEY_OVERHEAD: u64 = 128;

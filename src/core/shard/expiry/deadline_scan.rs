@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::Slot;
+
 use super::{MAX_SLEEP, RESCAN_DELAY, STEP_PAUSE, has_turn};
-use crate::ring::Slot;
 use crate::shard::core::Core;
 
 /// The most entries that one step scans for their deadlines.

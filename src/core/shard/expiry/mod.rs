@@ -19,6 +19,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Dot, DotSet};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Feature, Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::EXPIRY_WRITER;
+use ringdove_protocol::wire::{Basis, BatchTerms, Get, Level, Options, Put, Write};
 
 use super::core::Core;
 use super::get::confirm::{Confirmations, Reason};
@@ -32,14 +38,8 @@ use super::in_flight::verdict::Verdict;
 use super::local_replica::{is_number, may_be_number};
 use super::put::{FastDelete, Puts};
 use super::replies::ReplyTo;
-use crate::causality::{Dot, DotSet};
 use crate::expiry::background::{removal_time, turn_at};
-use crate::key::Key;
-use crate::ring::{Feature, Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::storage::Expiry;
-use crate::types::EXPIRY_WRITER;
-use crate::wire::{Basis, BatchTerms, Get, Level, Options, Put, Write};
 
 pub(super) use credit::Credit;
 pub(super) use deadline_scan::DeadlineScan;
@@ -364,8 +364,9 @@ pub(super) fn note_expiries(core: &mut Core, slot: Slot, key: &Key, values: &Val
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::causality::{Actor, Entry, Meta, Value};
+
     use super::*;
-    use crate::causality::{Actor, Entry, Meta, Value};
     use crate::shard::ShardConfig;
     use crate::storage::{Body, MemoryDisk, Options, Store};
 
@@ -373,7 +374,7 @@ mod tests {
     fn stored(value: &Value) -> Vec<u8> {
         let mut bytes = Vec::new();
         value.encode(&mut bytes);
-        let mut stored = crate::checksum::crc32c(&bytes).to_le_bytes().to_vec();
+        let mut stored = ringdove_protocol::checksum::crc32c(&bytes).to_le_bytes().to_vec();
         stored.append(&mut bytes);
         stored
     }

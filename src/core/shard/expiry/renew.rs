@@ -8,16 +8,17 @@
 //! Invariant: no value is written, so a renewal cannot revive or hide one. Not here: what a renewal
 //! means (`causality::renewal`), and the request (`wire::requests::renew`).
 
-use crate::causality::{Dot, DotSet, Renewal, Seen};
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::{Dot, DotSet, Renewal, Seen};
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Action, Basis, Get, Operation, Put, Read, Renew, Request, Write};
+
 use crate::shard::Shard;
 use crate::shard::core::Core;
 use crate::shard::get::Purpose;
 use crate::shard::in_flight::continuations::{PendingRenewal, RenewRequest};
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest, timeout_ms};
 use crate::shard::replies::ReplyTo;
-use crate::wire::{Action, Basis, Get, Operation, Put, Read, Renew, Request, Write};
 
 impl Shard {
     /// Starts a renewal with its read. This node is a replica of the key. `write` has the key, the

@@ -5,14 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ring::{MemberNumber, Ring, View};
-use crate::rules::{Rule, holds};
-use crate::shard::event::FeedPart;
-use crate::shard::gather::names;
-use crate::wire::{
+use ringdove_protocol::ring::{MemberNumber, Ring, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
     CHANGES_MAX, ChangePage, ChangeQuery, ChangedKey, FeedPositions, Gap, JournalPage,
     JournalPosition, Level, MemberPositions,
 };
+
+use crate::shard::event::FeedPart;
+use crate::shard::gather::names;
 
 type Pages = BTreeMap<(MemberNumber, u16), JournalPage>;
 

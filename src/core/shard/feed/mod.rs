@@ -22,13 +22,16 @@ mod readers;
 
 use std::time::Duration;
 
+use ringdove_protocol::fields::Malformed;
+use ringdove_protocol::ring::{Epoch, MemberNumber, Token, View};
+use ringdove_protocol::wire::{
+    ChangeQuery, FailureReason, JournalPage, ReadJournal, Response, WaitMessage,
+};
+
 use super::core::Core;
 use super::event::Origin;
 use super::replies::{Head, ReplyTo};
-use crate::fields::Malformed;
-use crate::ring::{Epoch, MemberNumber, Token, View};
 use crate::storage::{Batch, SavedJournal};
-use crate::wire::{ChangeQuery, FailureReason, JournalPage, ReadJournal, Response, WaitMessage};
 
 use polls::Polls;
 use readers::{PollId, Readers};

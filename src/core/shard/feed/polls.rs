@@ -9,19 +9,20 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Token, View};
+use ringdove_protocol::wire::{
+    CHANGES_MAX, ChangeQuery, FailureReason, FeedPositions, Gap, JournalPage, JournalStart,
+    KeyFilter, ReadJournal, WAIT_MS_MAX, WaitMessage,
+};
+
 use super::merge::highest_number;
 use super::readers::PollId;
-use crate::key::Key;
-use crate::ring::{MemberNumber, Token, View};
 use crate::shard::core::Core;
 use crate::shard::event::{Effect, FeedPart, Origin};
 use crate::shard::in_flight::waiting::Waiting;
 use crate::shard::replica_sets::classes::leading_slot;
 use crate::shard::replies::{Head, ReplyTo};
-use crate::wire::{
-    CHANGES_MAX, ChangeQuery, FailureReason, FeedPositions, Gap, JournalPage, JournalStart,
-    KeyFilter, ReadJournal, WAIT_MS_MAX, WaitMessage,
-};
 
 /// The least number of bytes that a shard may send, however many are asked.
 const ANSWER_BYTES_MIN: usize = 4 << 10;

@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::key::{self, Key};
-use crate::ring::{MemberNumber, Token};
-use crate::shard::core::Core;
-use crate::shard::core::journal::Journal;
-use crate::wire::{
+use ringdove_protocol::key::{self, Key};
+use ringdove_protocol::ring::{MemberNumber, Token};
+use ringdove_protocol::wire::{
     ChangedKey, Gap, JournalPage, JournalPosition, JournalStart, KeyFilter, ReadJournal,
 };
+
+use crate::shard::core::Core;
+use crate::shard::core::journal::Journal;
 
 /// What a change adds to a frame besides its bucket and its key.
 const CHANGE_OVERHEAD_BYTES: usize = 64;

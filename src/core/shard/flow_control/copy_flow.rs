@@ -8,9 +8,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{CopyLimit, CopyProgress, StuckCause, StuckCopy};
+
 use super::window::Window;
-use crate::ring::MemberNumber;
-use crate::wire::{CopyLimit, CopyProgress, StuckCause, StuckCopy};
 
 const SECOND: Duration = Duration::from_secs(1);
 

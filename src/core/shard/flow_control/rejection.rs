@@ -3,7 +3,7 @@
 //! An overloaded shard rejects many requests in a row for the same reason, and must spend as little
 //! as possible on each. Not here: when requests are rejected (`load_shedding`).
 
-use crate::wire::FailureReason;
+use ringdove_protocol::wire::FailureReason;
 
 /// A cache of one encoded failure.
 #[derive(Debug, Default)]
@@ -33,8 +33,9 @@ impl RejectionCache {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::wire::literal;
+
     use super::*;
-    use crate::wire::literal;
 
     #[test]
     fn the_body_follows_the_reason_and_the_protocol() {

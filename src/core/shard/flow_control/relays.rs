@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::ring::MemberNumber;
+use ringdove_protocol::ring::MemberNumber;
 
 /// The round trip that is assumed until a relay has answered.
 const ROUND_TRIP_ASSUMED: Duration = Duration::from_millis(100);

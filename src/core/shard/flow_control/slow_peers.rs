@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::ring::MemberNumber;
+use ringdove_protocol::ring::MemberNumber;
 
 /// A peer that was asked and sends nothing for this long is slow.
 const SLOW_AFTER: Duration = Duration::from_millis(3);

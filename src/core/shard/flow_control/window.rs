@@ -16,8 +16,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::ring::MemberNumber;
-use crate::rules::{Rule, holds};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::rules::{Rule, holds};
+
 use crate::shard::Now;
 
 /// The minimum of all shards' windows together, and that of a single one.

@@ -7,20 +7,21 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ringdove_protocol::causality::open_borrowed;
+use ringdove_protocol::ring::{MemberNumber, Token};
+use ringdove_protocol::wire::{
+    self, FLAG_FORWARDED, Frame, GetRef, Header, Kind, Level, MessageRef, Options,
+    PROTOCOL_TTL_FIELD, PutRef, Request, SideEffect,
+};
+
 use super::preference::is_silent;
 use super::wait_rules::timeout_of_replica;
 use super::{Forward, Forwards, Preference, first_wait};
-use crate::causality::open_borrowed;
-use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
 use crate::shard::event::Origin;
 use crate::shard::in_flight::send_buffer::To;
 use crate::shard::quorum::zones;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{
-    self, FLAG_FORWARDED, Frame, GetRef, Header, Kind, Level, MessageRef, Options,
-    PROTOCOL_TTL_FIELD, PutRef, Request, SideEffect,
-};
 
 /// The largest key and value, together, on the fast path. It copies them, whereas the slow path
 /// shares one buffer.

@@ -14,12 +14,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::ring::{Feature, MemberNumber, Slot, View};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::ring::{Feature, MemberNumber, Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Decline, FailureReason, PeerMessage, Response, WaitMessage};
+
 use crate::shard::core::Core;
 use crate::shard::in_flight::client_routes::Snapshot;
 use crate::shard::replies::Head;
-use crate::wire::{Decline, FailureReason, PeerMessage, Response, WaitMessage};
 
 /// The interval at which a shard looks whether a handover can go on.
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);

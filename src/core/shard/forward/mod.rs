@@ -25,6 +25,11 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringdove_protocol::ring::{MemberNumber, Token};
+use ringdove_protocol::wire::{
+    Commands, FailureCode, FailureReason, Keyed, Level, Options, Outcome, PutReply, Request,
+    Response, SideEffect, WaitMessage, Watched,
+};
 
 use super::core::Core;
 use super::hints::Hints;
@@ -34,11 +39,6 @@ use super::in_flight::waiting::Waiting;
 use super::in_flight::window::Window;
 use super::quorum::zones;
 use super::replies::{Head, ReplyTo};
-use crate::ring::{MemberNumber, Token};
-use crate::wire::{
-    Commands, FailureCode, FailureReason, Keyed, Level, Options, Outcome, PutReply, Request,
-    Response, SideEffect, WaitMessage, Watched,
-};
 
 use fast_path::{Buffers, FastForward};
 use other_zone::{answer_from_other_zone, request_for_other_zone};

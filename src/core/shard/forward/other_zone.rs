@@ -4,9 +4,9 @@
 //!
 //! Invariant: the client gets such an answer as a short one, in which no node counts.
 
-use crate::rules::{Rule, holds};
-use crate::wire::Results;
-use crate::wire::{Action, GetReply, Level, PutReply, Request, Response, Watched};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::Results;
+use ringdove_protocol::wire::{Action, GetReply, Level, PutReply, Request, Response, Watched};
 
 /// The request as a replica in another zone gets it.
 pub(super) fn request_for_other_zone(mut request: Request) -> Request {

@@ -8,11 +8,12 @@
 
 use std::time::Duration;
 
-use crate::key::Key;
-use crate::ring::{MemberNumber, Scope, Slot, Token, View};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Scope, Slot, Token, View};
+use ringdove_protocol::wire::{Fetch, Options, PeerMessage};
+
 use crate::shard::core::Core;
 use crate::shard::replies::Head;
-use crate::wire::{Fetch, Options, PeerMessage};
 
 /// A replica is silent if it has sent nothing for this long after a probe. Gossip needs more than a
 /// second to declare it down.

@@ -10,14 +10,15 @@
 
 use std::time::Duration;
 
-use crate::causality::DotSet;
-use crate::ring::{Scope, Token, View};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::ring::{Scope, Token, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Action, Request, literal};
+
 use crate::shard::core::Core;
 use crate::shard::in_flight::typed::timeout_ms;
 use crate::shard::quorum::zones::{replicas_in_scope, replicas_needed};
 use crate::shard::replies::{Head, ReplyTo};
-use crate::wire::{Action, Request, literal};
 
 /// The interval at which the requests that are held back are looked at again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);

@@ -10,17 +10,18 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use ringdove_protocol::ring::{MemberNumber, Scope, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Request, literal};
+
 use super::preference::{Preference, can_coordinate, is_silent, probe};
 use super::{Forwards, Route};
-use crate::ring::{MemberNumber, Scope, Token};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::event::Origin;
 use crate::shard::in_flight::client_routes::ClientKey;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::typed::timeout_ms;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{Request, literal};
 
 /// The interval at which the requests that are held back are looked at again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);

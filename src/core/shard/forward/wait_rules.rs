@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
-use crate::ring::Slot;
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::wire::{Level, Options};
+
 use crate::shard::core::Core;
 use crate::shard::flow_control::slow_peers::PROBE_INTERVAL;
 use crate::shard::quorum::zones;
-use crate::wire::{Level, Options};
 
 /// The timeout in a forwarded request, in milliseconds. The replica must give up a little earlier
 /// than this node, so that its own report of a timeout still arrives.

@@ -6,10 +6,14 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::causality::{Dot, Meta};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Token, View};
+use ringdove_protocol::wire::{
+    CopyMessage, Count, Counted, Inspect, Inspected, PeerMessage, ShardProblems, ValuePreview,
+};
+
 use super::Gathers;
-use crate::causality::{Dot, Meta};
-use crate::key::Key;
-use crate::ring::{MemberNumber, Token, View};
 use crate::shard::anti_entropy::AntiEntropy;
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
@@ -17,9 +21,6 @@ use crate::shard::in_flight::continuations::{AfterRead, PendingInspection, Viewe
 use crate::shard::in_flight::loads::Values;
 use crate::shard::replies::Head;
 use crate::storage::ValuePointer;
-use crate::wire::{
-    CopyMessage, Count, Counted, Inspect, Inspected, PeerMessage, ShardProblems, ValuePreview,
-};
 
 /// Answers a member's request for everything that this node has of a key.
 pub(in crate::shard) fn on_inspect(

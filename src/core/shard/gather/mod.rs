@@ -8,6 +8,13 @@ mod inspect;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Token, View};
+use ringdove_protocol::wire::{
+    Answer, CopyProgress, Count, Counted, Explanation, FailureReason, Inspect, Inspected,
+    PeerMessage, Question, RecoveryState, Response, ShardProblems, SiblingInfo, SiblingList,
+};
+
 use super::anti_entropy::AntiEntropy;
 use super::core::Core;
 use super::event::{Effect, Gathered, Origin};
@@ -15,12 +22,6 @@ use super::hints::Hints;
 use super::in_flight::waiting::Waiting;
 use super::replica_sets::classes::{classes, leading_slot};
 use super::replies::{Head, ReplyTo};
-use crate::key::Key;
-use crate::ring::{MemberNumber, Token, View};
-use crate::wire::{
-    Answer, CopyProgress, Count, Counted, Explanation, FailureReason, Inspect, Inspected,
-    PeerMessage, Question, RecoveryState, Response, ShardProblems, SiblingInfo, SiblingList,
-};
 
 use inspect::{inspect_locally, local_counts};
 

@@ -3,16 +3,17 @@
 //! Invariant: the reply's context covers exactly the values shown, the values that the read deleted
 //! as expired, and what all of these had replaced.
 
+use ringdove_protocol::causality::{Dot, Seen, Value, as_shown};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{FailureReason, GetReply, Response, Source};
+
 use super::{GetRequest, Purpose};
-use crate::causality::{Dot, Seen, Value, as_shown};
-use crate::ring::MemberNumber;
 use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::in_flight::continuations::{PendingRenewal, Ready};
 use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::local_replica::written::{without_hidden, written_with};
 use crate::storage::ValuePointer;
-use crate::wire::{FailureReason, GetReply, Response, Source};
 
 /// Whether the bytes of the joined values are available for the reply.
 pub(super) enum Readiness {

@@ -21,8 +21,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::ring::{Epoch, MemberNumber, SLOTS, Slot};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::ring::{Epoch, MemberNumber, SLOTS, Slot};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    BatchedCommand, BatchedMessage, Clocks, Confirm, Decline, Level, Options, PeerMessage,
+};
+
 use crate::shard::core::Core;
 use crate::shard::core::replica_table::OtherReplicas;
 use crate::shard::core::unsynced::DeferredAnswer;
@@ -30,9 +34,6 @@ use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::verdict::Verdict;
 use crate::shard::in_flight::waiting::Waiting;
 use crate::shard::replies::Head;
-use crate::wire::{
-    BatchedCommand, BatchedMessage, Clocks, Confirm, Decline, Level, Options, PeerMessage,
-};
 
 /// What a confirmation is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -14,11 +14,12 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::causality::{Dot, DotSet, Seen, Value};
+use ringdove_protocol::rules::{Rule, holds};
+
 use super::fan_out::fetch_from_next;
 use super::{GetRequest, Gets, Purpose};
-use crate::causality::{Dot, DotSet, Seen, Value};
 use crate::expiry::reads::{Duty, Read};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::{ExpiredValues, Ready};
 use crate::shard::local_replica::written::written_with;

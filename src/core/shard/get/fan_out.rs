@@ -8,15 +8,16 @@
 
 use std::collections::BTreeSet;
 
+use ringdove_protocol::causality::{Dot, Seen};
+use ringdove_protocol::ring::{MemberNumber, Slot, View};
+use ringdove_protocol::wire::{Fetch, Options, PeerMessage};
+
 use super::GetRequest;
-use crate::causality::{Dot, Seen};
-use crate::ring::{MemberNumber, Slot, View};
 use crate::shard::core::Core;
 use crate::shard::quorum::zones;
 use crate::shard::replica_sets::votes::readers;
 use crate::shard::replies::Head;
 use crate::storage::ValuePointer;
-use crate::wire::{Fetch, Options, PeerMessage};
 
 /// The replicas whose answers may count for a read, in the order of [`readers`].
 pub(super) fn readers_in_scope(view: &View, slot: Slot, options: Options) -> Vec<MemberNumber> {

@@ -12,15 +12,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ringdove_protocol::causality::{
+    Dot, DotSet, Entry, Renewal, Resolve, Seen, VersionVectorRef, put_stamped_context,
+};
+use ringdove_protocol::fields::{Reader, WriteFields};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Token};
+use ringdove_protocol::wire::{FetchRef, FetchedRef, GetRef, Header, Kind, Level, Options};
+
 use super::expired::ExpiryState;
 use super::short::Patience;
 use super::{GetRequest, Gets, Purpose};
-use crate::causality::{
-    Dot, DotSet, Entry, Renewal, Resolve, Seen, VersionVectorRef, put_stamped_context,
-};
-use crate::fields::{Reader, WriteFields};
-use crate::key::Key;
-use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
 use crate::shard::core::replica_table::OtherReplicas;
 use crate::shard::in_flight::continuations::Ready;
@@ -30,7 +32,6 @@ use crate::shard::in_flight::typed::{Agreement, Survey};
 use crate::shard::quorum::zones::replicas_in_scope;
 use crate::shard::replies::ReplyTo;
 use crate::storage::{ValuePointer, VictimSegments};
-use crate::wire::{FetchRef, FetchedRef, GetRef, Header, Kind, Level, Options};
 
 /// How many buffers of finished reads are kept for reuse.
 const POOLED_BUFFERS_MAX: usize = 1024;

@@ -4,8 +4,12 @@
 //! only for values that the coordinator lacks. Not here: what the coordinator does with the answer
 //! (`get`).
 
-use crate::causality::Dot;
-use crate::ring::{MemberNumber, Scope, View};
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::ring::{MemberNumber, Scope, View};
+use ringdove_protocol::wire::{
+    Decline, Fetch, FetchRef, Fetched, FetchedRef, Header, Kind, PeerMessage,
+};
+
 use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::in_flight::continuations::{AfterRead, PendingFetch};
@@ -13,7 +17,6 @@ use crate::shard::in_flight::loads::Values;
 use crate::shard::in_flight::send_buffer::To;
 use crate::shard::replica_sets::votes::is_reader;
 use crate::shard::replies::Head;
-use crate::wire::{Decline, Fetch, FetchRef, Fetched, FetchedRef, Header, Kind, PeerMessage};
 
 /// The largest value whose bytes are in a digest. Up to this size they cost less than the round
 /// trip that the coordinator would need if it lacks them.

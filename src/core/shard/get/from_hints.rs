@@ -5,9 +5,11 @@
 //! more. An available read says "not found" only if one of the hints is a delete. Not here: reads
 //! that replicas answer (`get`), and how hints are kept (`hints`).
 
-use crate::causality::{Dot, Value, as_shown};
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::{Dot, Value, as_shown};
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{FailureReason, GetReply, Read, Response, Source, literal};
+
 use crate::shard::core::Core;
 use crate::shard::hints::{Hints, JoinedHints};
 use crate::shard::in_flight::continuations::{AfterRead, PendingHintRead};
@@ -15,7 +17,6 @@ use crate::shard::in_flight::loads::Values;
 use crate::shard::local_replica::written::{without_hidden, written_with};
 use crate::shard::quorum::zones;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{FailureReason, GetReply, Read, Response, Source, literal};
 
 /// Starts to answer a read from this node's hints of the key.
 pub(in crate::shard) fn get_from_hints(

@@ -34,6 +34,14 @@ mod typed;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use ringdove_protocol::causality::{Dot, DotSet, Entry, Seen};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, MemberNumber, Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    FailureReason, Fetched, GetRef, Level, Options, Read, Source, literal,
+};
+
 use super::core::Core;
 use super::fast_path_switch::is_enabled;
 use super::in_flight::continuations::{AfterRead, RenewRequest};
@@ -43,12 +51,7 @@ use super::in_flight::window::Window;
 use super::quorum::zones;
 use super::repair::read_repair::repair;
 use super::replies::ReplyTo;
-use crate::causality::{Dot, DotSet, Entry, Seen};
-use crate::key::Key;
-use crate::ring::{Epoch, MemberNumber, Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::storage::{Batch, ValuePointer, VictimSegments};
-use crate::wire::{FailureReason, Fetched, GetRef, Level, Options, Read, Source, literal};
 
 use answer::{Readiness, fail_get, readiness, reply_get};
 use expired::{ExpiryState, ExpiryVerdict};

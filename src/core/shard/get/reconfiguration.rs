@@ -8,10 +8,11 @@
 //! requests under the current epoch of that set. Not here: how a replica settles
 //! (`replica_sets::transitions`).
 
+use ringdove_protocol::ring::{MemberNumber, View};
+
 use super::fan_out::{fetch_from_next, read_local, readers_in_scope};
 use super::short::Patience;
 use super::{GetRequest, Gets};
-use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
 use crate::shard::quorum::zones;
 

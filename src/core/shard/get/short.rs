@@ -16,14 +16,15 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::causality::Seen;
+use ringdove_protocol::ring::{MemberNumber, Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Options, Source};
+
 use super::GetRequest;
 use super::fan_out::{awaits_settling_replica, fetch_from_next};
-use crate::causality::Seen;
-use crate::ring::{MemberNumber, Slot, View};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::quorum::zones::is_in_scope;
-use crate::wire::{Options, Source};
 
 /// What an available read needs in order to go on below its level.
 #[derive(Debug)]

@@ -6,18 +6,18 @@
 //! Not here: the commands (`shard::commands`).
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Dot, Renewal, Seen};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{Command, Get, Level, Read};
 
 use super::{GetRequest, Purpose};
-use crate::causality::{Dot, Renewal, Seen};
-use crate::ring::MemberNumber;
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::typed::{Agreement, ReplyForm, Survey, TypedRequest};
 use crate::shard::local_replica::{is_number, may_be_number};
 use crate::storage::ValuePointer;
-use crate::types::DataType;
-use crate::wire::{Command, Get, Level, Read};
 
 impl GetRequest {
     /// Whether the read ends with its clocks, and not with its values.

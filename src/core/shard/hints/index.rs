@@ -14,11 +14,11 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Actor, Delta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Slot, Token, View};
 
 use super::Delivery;
-use crate::causality::{Actor, Delta, Value};
-use crate::key::Key;
-use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::shard::flow_control::copy_flow::RateLimit;
 use crate::shard::flow_control::window::Window;
 use crate::shard::in_flight::waiting::Waiting;

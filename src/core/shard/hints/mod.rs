@@ -18,20 +18,21 @@ mod index;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Slot, Token, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    Decline, FailureReason, KeepHint, PeerMessage, Put, Store, StoreReason, literal,
+};
+
 use super::core::Core;
 use super::in_flight::continuations::{AfterFsync, AfterRead, Ready};
 use super::in_flight::loads::Values;
 use super::replies::Head;
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
-use crate::key::Key;
-use crate::ring::{MemberNumber, Slot, Token, View};
-use crate::rules::{Rule, holds};
 use crate::shard::flow_control::copy_flow::RateLimit;
 use crate::shard::flow_control::window::Window;
 use crate::storage::{HintHead, HintId, ValuePointer};
-use crate::wire::{
-    Decline, FailureReason, KeepHint, PeerMessage, Put, Store, StoreReason, literal,
-};
 
 use index::{HINT_OVERHEAD, hint_bytes};
 

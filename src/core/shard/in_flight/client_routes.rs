@@ -7,8 +7,8 @@
 use std::collections::hash_map::Entry;
 
 use foldhash::HashMap;
+use ringdove_protocol::ring::{MemberNumber, Token};
 
-use crate::ring::{MemberNumber, Token};
 use crate::shard::event::Origin;
 
 /// A connection and a key.

@@ -6,17 +6,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringdove_protocol::causality::{Dot, DotSet, Entry, Renewals, Seen};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::steps::Report;
+use ringdove_protocol::ring::{Epoch, MemberNumber, Slot, Token};
+use ringdove_protocol::wire::Response;
+use ringdove_protocol::wire::{
+    AntiEntropyPage, FailureReason, Level, Options, Renew, Request, Write,
+};
+
 use super::loads::{Load, Values};
 use super::reply_to::{Head, ReplyTo};
 use super::typed::{Survey, TypedRequest};
 use super::verdict::Verdict;
-use crate::causality::{Dot, DotSet, Entry, Renewals, Seen};
-use crate::key::Key;
-use crate::ring::steps::Report;
-use crate::ring::{Epoch, MemberNumber, Slot, Token};
 use crate::storage::{HintHead, ValuePointer};
-use crate::wire::Response;
-use crate::wire::{AntiEntropyPage, FailureReason, Level, Options, Renew, Request, Write};
 
 /// How the write of a batched command has ended.
 #[derive(Debug, Clone, Copy)]

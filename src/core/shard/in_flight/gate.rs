@@ -9,9 +9,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::ring::Token;
+
 use super::waiting::Waiting;
-use crate::causality::Dot;
-use crate::ring::Token;
 use crate::shard::event::Event;
 use crate::storage::ReadTicket;
 

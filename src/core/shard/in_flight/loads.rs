@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Dot, Value};
 
-use crate::causality::{Dot, Value};
 use crate::storage::{DiskRead, ReadResult, ReadTicket, Store, ValuePointer, VictimSegments};
 
 /// Values are read together if less than a page of the disk lies between them, up to this size.

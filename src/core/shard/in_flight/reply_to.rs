@@ -2,9 +2,10 @@
 //!
 //! Not here: sending the reply (`replies`).
 
-use crate::ring::{Epoch, MemberNumber, Scope, Slot, Token};
+use ringdove_protocol::ring::{Epoch, MemberNumber, Scope, Slot, Token};
+use ringdove_protocol::wire::Frame;
+
 use crate::shard::event::Origin;
-use crate::wire::Frame;
 
 /// The fields of a frame's header that say what it is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

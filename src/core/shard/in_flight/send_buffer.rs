@@ -8,9 +8,10 @@
 
 use std::ops::Range;
 
-use crate::ring::MemberNumber;
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{self, Header};
+
 use crate::shard::event::Origin;
-use crate::wire::{self, Header};
 
 /// The receiver of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

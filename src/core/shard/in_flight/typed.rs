@@ -6,15 +6,16 @@
 use std::num::NonZeroU128;
 use std::time::Duration;
 
-use super::reply_to::ReplyTo;
-use crate::causality::DotSet;
-use crate::key::Key;
-use crate::ring::MemberNumber;
-use crate::rules::{Rule, holds};
-use crate::storage::Batch;
-use crate::wire::{
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
     Action, Command, Commands, Expiry, Level, Operation, Options, Put, Read, Renew, Request, Write,
 };
+
+use super::reply_to::ReplyTo;
+use crate::storage::Batch;
 
 /// The time from `now` until `deadline` as the timeout of a request, for which 0 would mean the
 /// default.

@@ -2,8 +2,9 @@
 //!
 //! Not here: asking the replicas (`confirm`).
 
-use crate::causality::DotSet;
-use crate::ring::Slot;
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::ring::Slot;
+
 use crate::storage::Batch;
 
 /// What the other replicas have said of some slots. It must be used in the step in which it is

@@ -8,15 +8,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::causality::{Dot, Entry, Renewal, Renewals};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{CLOCK_SKEW_MAX_MS, MemberNumber, Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{DataType, Section, Subkey, list};
+use ringdove_protocol::wire::{
+    KeyInfo, KeyPage, KeyTypes, Level, ListedSlot, TypedKey, TypedKeyPage,
+};
+
 use super::{PageDraft, ReplicaList};
-use crate::causality::{Dot, Entry, Renewal, Renewals};
-use crate::key::Key;
-use crate::ring::{CLOCK_SKEW_MAX_MS, MemberNumber, Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::shard::config::ShardConfig;
 use crate::shard::replica_sets::votes::is_reader;
-use crate::types::{DataType, Section, Subkey, list};
-use crate::wire::{KeyInfo, KeyPage, KeyTypes, Level, ListedSlot, TypedKey, TypedKeyPage};
 
 impl PageDraft {
     /// The page as far as all answers reach, and the members that it lacks for a quorum.
@@ -255,8 +258,9 @@ fn live(copies: &[&ListedSlot], entries: &[Option<&Entry<()>>], witnesses: usize
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::causality::{Actor, Delta, DotSet, Seen, join};
+
     use super::*;
-    use crate::causality::{Actor, Delta, DotSet, Seen, join};
     use proptest::prelude::*;
 
     /// Writes of one key: what each replaces, and which of three replicas apply it, in any order.

@@ -1,8 +1,8 @@
 //! Merges the pages of a node's shards, each of which lists its own class of slots.
 
-use crate::key::Key;
-use crate::ring::Token;
-use crate::wire::{KeyBounds, KeyPage, TypedKey, TypedKeyPage};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::{KeyBounds, KeyPage, TypedKey, TypedKeyPage};
 
 /// The target size of one page's keys, in bytes. A page must fit into a frame.
 const PAGE_BYTES: usize = 4 << 20;
@@ -83,8 +83,9 @@ fn first_beyond<P: Eq>(lines: &[(P, TypedKey)], limit: usize) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::wire::{KeyInfo, KeyTypes};
+
     use super::*;
-    use crate::wire::{KeyInfo, KeyTypes};
 
     fn line(number: u32) -> TypedKey {
         let info =

@@ -31,6 +31,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringdove_protocol::ring::{MemberNumber, Ring, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    ClusterAnswer, FailureReason, KeyBounds, KeyFilter, KeyPage, KeyQuery, List, Listed, NameRange,
+    PeerMessage, Response, TypedKeyPage,
+};
+
 use self::sorted::SortedPage;
 use super::core::Core;
 use super::event::Origin;
@@ -41,12 +48,6 @@ use super::in_flight::waiting::Waiting;
 use super::replica_sets::classes::{classes, leading_slot};
 use super::replica_sets::votes::{is_reader, readers};
 use super::replies::{Head, ReplyTo};
-use crate::ring::{MemberNumber, Ring, Token};
-use crate::rules::{Rule, holds};
-use crate::wire::{
-    ClusterAnswer, FailureReason, KeyBounds, KeyFilter, KeyPage, KeyQuery, List, Listed, NameRange,
-    PeerMessage, Response, TypedKeyPage,
-};
 
 pub use merge::{merge_pages, merge_sorted_pages};
 pub(super) use scan::{on_list, warm_list};

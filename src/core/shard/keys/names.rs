@@ -3,13 +3,14 @@
 //! Invariant: up to the name at which it stops, the answer has every key of the range of which the
 //! member has an entry or a hint. The scan takes a bounded number of steps, and always advances.
 
-use crate::causality::DotSet;
-use crate::key::{HISTORY_MARK, Key};
-use crate::ring::{SLOTS, Scope, Slot, Token, View};
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::key::{HISTORY_MARK, Key};
+use ringdove_protocol::ring::{SLOTS, Scope, Slot, Token, View};
+use ringdove_protocol::wire::{List, Listed, ListedNames, ListedSlot, NameRange, Place};
+
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
 use crate::shard::replica_sets::votes::is_reader;
-use crate::wire::{List, Listed, ListedNames, ListedSlot, NameRange, Place};
 
 /// A seek to another part of the names counts as this many steps.
 const SEEK_STEPS: usize = 64;

@@ -5,11 +5,12 @@
 //! and one with far fewer takes many pages. Keys are spread evenly over the tokens, so a small
 //! sample tells how long a range should be.
 
+use ringdove_protocol::key::SERIAL_PREFIX;
+use ringdove_protocol::ring::{MemberNumber, Ring, SLOTS, Slot, Token, View};
+use ringdove_protocol::wire::KeyFilter;
+
 use super::PageRequest;
-use crate::key::SERIAL_PREFIX;
-use crate::ring::{MemberNumber, Ring, SLOTS, Slot, Token, View};
 use crate::shard::core::Core;
-use crate::wire::KeyFilter;
 
 /// How many keys are sampled to estimate the share that matches the filter.
 const SAMPLE_KEYS: usize = 256;

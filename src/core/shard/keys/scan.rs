@@ -7,20 +7,21 @@
 
 use std::ops::{ControlFlow, RangeInclusive};
 
-use super::names::list_names;
-use crate::causality::{Dot, DotSet, Entry, Renewal};
-use crate::key::{Key, is_serial};
-use crate::ring::{
+use ringdove_protocol::causality::{Dot, DotSet, Entry, Renewal};
+use ringdove_protocol::key::{Key, is_serial};
+use ringdove_protocol::ring::{
     CLOCK_SKEW_MAX_MS, Epoch, Feature, MemberNumber, SLOTS, Scope, Slot, Token, View,
 };
-use crate::rules::{Rule, holds};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{DataType, Section, Subkey};
+use ringdove_protocol::wire::{Decline, List, Listed, ListedSlot, PeerMessage, Selection};
+
+use super::names::list_names;
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
 use crate::shard::replica_sets::votes::is_reader;
 use crate::shard::replies::Head;
 use crate::storage::{Collection, IndexedKey, Position};
-use crate::types::{DataType, Section, Subkey};
-use crate::wire::{Decline, List, Listed, ListedSlot, PeerMessage, Selection};
 
 /// The bytes that are counted for a slot or a key, besides its clock or its name.
 const OVERHEAD: usize = 24;

@@ -10,12 +10,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    KeyBounds, KeyPage, KeyTypes, NameRange, Selection, TypedKey, TypedKeyPage,
+};
+
 use super::ReplicaList;
 use super::join::line;
-use crate::key::Key;
-use crate::ring::{MemberNumber, Token};
-use crate::rules::{Rule, holds};
-use crate::wire::{KeyBounds, KeyPage, KeyTypes, NameRange, Selection, TypedKey, TypedKeyPage};
 
 /// The most keys in one shard's part of a page. Each may cost a lookup in the runs.
 const CANDIDATES_MAX: u32 = 2_000;

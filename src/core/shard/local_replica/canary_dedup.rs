@@ -6,8 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::causality::{Entry, Value};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::{Entry, Value};
+use ringdove_protocol::rules::{Rule, holds};
+
 use crate::shard::core::Core;
 use crate::storage::{Body, ReadResult};
 

@@ -5,11 +5,12 @@
 //! store's reserve. Not here: how much room there is (`storage`), and the memory that requests hold
 //! (`admission`).
 
-use crate::causality::{Delta, Value};
-use crate::key::Key;
-use crate::ring::Token;
+use ringdove_protocol::causality::{Delta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::{Decline, FailureReason, literal};
+
 use crate::shard::core::Core;
-use crate::wire::{Decline, FailureReason, literal};
 
 /// An estimate of a record's bytes besides its key and values, if its contexts are small.
 const RECORD_BYTES: u64 = 512;

@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use rand::RngExt;
+use ringdove_protocol::rules::{Rule, holds};
 
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::storage::{CompactionProgress, HintId, VictimSegments};
 

@@ -9,13 +9,14 @@
 //! fsynced (or written, in that configuration). Even a delta that changed nothing waits, because
 //! the data that made it redundant may not be durable yet.
 
-use crate::ring::Slot;
-use crate::rules::{Rule, holds};
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{BatchedMessage, Decline, FailureReason, PeerMessage};
+
 use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::in_flight::continuations::{AfterFsync, Ready};
 use crate::storage::Batch;
-use crate::wire::{BatchedMessage, Decline, FailureReason, PeerMessage};
 
 impl Core {
     /// Records that the open batch holds new data. Must be called whenever something is staged.

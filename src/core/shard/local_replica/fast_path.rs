@@ -5,15 +5,15 @@
 //! (`put::fast_path`, `replica_write`).
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Delta, Dot, Value, ValueRef};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::types::Subkey;
+use ringdove_protocol::wire::StoreRef;
 
-use crate::causality::{Delta, Dot, Value, ValueRef};
-use crate::key::Key;
-use crate::ring::Token;
 use crate::shard::core::Core;
 use crate::shard::fast_path_switch::is_enabled;
 use crate::storage::Position;
-use crate::types::Subkey;
-use crate::wire::StoreRef;
 
 /// The largest value on the fast path, which copies it once more than the slow path.
 const VALUE_BYTES_MAX: usize = 16 << 10;

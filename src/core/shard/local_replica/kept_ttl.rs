@@ -4,15 +4,16 @@
 //! that. Not here: the rule (`types::kept_ttl`), the same for TTL records (`execution::expiry`), and
 //! reads that meet the two on different replicas (`get::typed`).
 
-use crate::causality::{Delta, Dot, Entry, Meta, Renewal, Renewals};
+use ringdove_protocol::causality::{Delta, Dot, Entry, Meta, Renewal, Renewals};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{Authorship, KeptTtl, TtlChange, missed_renewal, versions_of};
+
 use crate::expiry::background::may_be_missed;
-use crate::key::Key;
-use crate::ring::{Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
 use crate::storage::{Body, ValuePointer};
-use crate::types::{Authorship, KeptTtl, TtlChange, missed_renewal, versions_of};
 
 impl Core {
     /// Whether a replica that was away may have missed a renewal, and its `KEEPTTL` has not arrived.

@@ -22,14 +22,15 @@ mod unreadable;
 mod versions;
 pub(super) mod written;
 
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{Decimal, Subkey, TtlRecord};
+
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
 use crate::storage::{Body, ValuePointer};
-use crate::types::{Decimal, Subkey, TtlRecord};
 
 /// A stored value with more bytes than this, including its metadata, is not taken for a number.
 const NUMBER_RECORD_MAX: u32 = 1024;

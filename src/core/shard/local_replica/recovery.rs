@@ -26,10 +26,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::causality::DotSet;
-use crate::key::Key;
-use crate::ring::{Epoch, MemberNumber, Ring, Scope, Slot, View};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, MemberNumber, Ring, Scope, Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
+
 use crate::shard::core::Core;
 use crate::shard::core::recovery::{NewEpoch, has_caught_up, has_lost_nothing, may_count};
 

@@ -6,18 +6,18 @@
 
 use bytes::Bytes;
 use rand::RngExt;
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::steps::{Report, Stage};
+use ringdove_protocol::ring::{Epoch, Feature, Scope, Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::Subkey;
+use ringdove_protocol::wire::{Mark, WriteBatch};
 
-use crate::causality::{Actor, Delta, Dot, DotSet, Value};
-use crate::key::Key;
-use crate::ring::steps::{Report, Stage};
-use crate::ring::{Epoch, Feature, Scope, Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::recovery::NewEpoch;
 use crate::shard::event::Effect;
 use crate::storage::ValuePointer;
-use crate::types::Subkey;
-use crate::wire::{Mark, WriteBatch};
 
 impl Core {
     /// Reads a value in the section of a slot's marks. It is `None` if no replica can read it, and an

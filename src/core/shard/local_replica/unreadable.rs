@@ -6,11 +6,12 @@
 //!
 //! Not here: finding such values, and asking the other replicas for them (`scrub`).
 
-use crate::causality::{Dot, DotSet};
-use crate::key::Key;
-use crate::ring::Token;
+use ringdove_protocol::causality::{Dot, DotSet};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::UnreadableKey;
+
 use crate::shard::core::Core;
-use crate::wire::UnreadableKey;
 
 /// The most keys that a shard reports at a time. Further ones are found again after these are
 /// deleted.

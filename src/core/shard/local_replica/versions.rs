@@ -3,13 +3,14 @@
 //! Invariant: a new write's version has the dot before the write's, and is staged in the same batch.
 //! So a clock whose base has the write has had the version. Not here: what a version is (`types`).
 
-use crate::causality::Dot;
-use crate::key::{Key, bucket_of};
-use crate::ring::{CLOCK_SKEW_MAX_MS, MemberNumber, Retention, Token};
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::key::{Key, bucket_of};
+use ringdove_protocol::ring::{CLOCK_SKEW_MAX_MS, MemberNumber, Retention, Token};
+use ringdove_protocol::types::{Part, Subject, VersionName};
+use ringdove_protocol::wire::{Frame, Kind, Payload, Time, Ttl};
+
 use crate::shard::core::Core;
 use crate::shard::event::Effect;
-use crate::types::{Part, Subject, VersionName};
-use crate::wire::{Frame, Kind, Payload, Time, Ttl};
 
 impl Core {
     /// Whether any bucket keeps history.

@@ -4,13 +4,14 @@
 //! Invariant: a value keeps its dot, its operation ID and the context that it was written with, so
 //! its delta can be repeated exactly.
 
-use crate::causality::{Delta, Dot, DotSet, Resolve, RetiredActors, Value};
-use crate::key::Key;
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Resolve, RetiredActors, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::TtlRecords;
+use ringdove_protocol::wire::{Frame, Payload, PeerMessage, Store, WriteBatch};
+
 use crate::shard::core::Core;
-use crate::types::TtlRecords;
-use crate::wire::{Frame, Payload, PeerMessage, Store, WriteBatch};
 
 /// Returns the context that covers exactly these values and what they had replaced: the dot of
 /// each, and the context that it was written with (see `Rule::PutContext`).

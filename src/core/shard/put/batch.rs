@@ -4,18 +4,18 @@
 //! Not here: making the batch (`shard::commands`).
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Delta, DotSet};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{Basis, FailureReason, Level, Options, Put, Ttl, Write, WriteBatch};
 
 use super::plan::{Plan, plan_put};
 use super::{PutRequest, Puts};
-use crate::causality::{Delta, DotSet};
-use crate::key::Key;
 use crate::shard::core::Core;
 use crate::shard::fast_path_switch::is_enabled;
 use crate::shard::hints::Hints;
 use crate::shard::in_flight::continuations::{AfterFsync, Ready};
 use crate::shard::in_flight::typed::TypedRequest;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{Basis, FailureReason, Level, Options, Put, Ttl, Write, WriteBatch};
 
 /// The terms of a batch that enough nodes can be reached for.
 pub(in crate::shard) struct BatchPlan(Write, Plan);

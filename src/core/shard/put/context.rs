@@ -8,10 +8,10 @@
 //! of siblings is found from what their writers have really seen.
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Dot, DotSet};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
 
-use crate::causality::{Dot, DotSet};
-use crate::key::Key;
-use crate::ring::Token;
 use crate::shard::core::Core;
 
 /// Siblings are read in order to close the gaps of a context only if these take more bytes than this.

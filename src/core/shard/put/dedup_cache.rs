@@ -6,12 +6,12 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use foldhash::HashMap;
+use ringdove_protocol::causality::{Delta, Dot, RetiredActors, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::wire::Put;
 
-use crate::causality::{Delta, Dot, RetiredActors, Value};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 use crate::shard::local_replica::written::decode_store;
-use crate::wire::Put;
 
 /// The writes that this shard has coordinated most recently.
 #[derive(Debug, Default)]

@@ -46,6 +46,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Meta, Renewal, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, MemberNumber, Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    Basis, Level, Options, Outcome, Put, PutReply, Response, StoreReason, Write, WriteBatch,
+    literal,
+};
 
 use super::core::Core;
 use super::core::notifications::PlainWrite;
@@ -58,14 +66,6 @@ use super::local_replica::written::is_second_write;
 use super::quorum::Acks;
 use super::quorum::zones;
 use super::replies::ReplyTo;
-use crate::causality::{Delta, Dot, DotSet, Meta, Renewal, Value};
-use crate::key::Key;
-use crate::ring::{Epoch, MemberNumber, Slot, Token};
-use crate::rules::{Rule, holds};
-use crate::wire::{
-    Basis, Level, Options, Outcome, Put, PutReply, Response, StoreReason, Write, WriteBatch,
-    literal,
-};
 
 use context::context_after;
 use dedup_cache::DedupCache;

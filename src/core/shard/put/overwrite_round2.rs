@@ -17,14 +17,15 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Value};
+use ringdove_protocol::ring::View;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::Outcome;
+
 use super::send::replicate;
 use super::{PutRequest, Puts, context_after, versions};
-use crate::causality::{Delta, Dot, DotSet, Value};
-use crate::ring::View;
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::AfterFsync;
-use crate::wire::Outcome;
 
 /// Builds the delta of the second write, with `dot` as its dot.
 fn second_delta(first: &Delta<Value>, dot: Dot, uncovered: &DotSet) -> Delta<Value> {

@@ -3,16 +3,17 @@
 //! Invariant: nothing here changes any state, so a refused write has no effect. Not here: the write
 //! itself (`put`).
 
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Value};
+use ringdove_protocol::key::VALUE_BYTES_MAX;
+use ringdove_protocol::ring::{Token, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::WriteBatch;
+use ringdove_protocol::wire::{Basis, FailureReason, Put, Write, literal};
+
 use super::value_bytes;
-use crate::causality::{Delta, Dot, DotSet, Value};
-use crate::key::VALUE_BYTES_MAX;
-use crate::ring::{Token, View};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
 use crate::shard::quorum::zones::{is_in_scope, replicas_in_scope, replicas_needed};
-use crate::wire::WriteBatch;
-use crate::wire::{Basis, FailureReason, Put, Write, literal};
 
 /// A write that has passed all checks.
 pub(super) struct Plan {

@@ -11,15 +11,16 @@
 //! Not here: how a replica settles (`replica_sets::transitions`), and fallbacks for unreachable
 //! replicas (`send`).
 
+use ringdove_protocol::ring::{MemberNumber, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::Outcome;
+
 use super::overwrite_round2::reset_acks;
 use super::send::{Fanout, replicate, send_delta, send_hint, send_incoming};
 use super::{AckState, PutRequest, Puts, check_uncovered, count_local_ack};
-use crate::ring::{MemberNumber, View};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Coordinator;
 use crate::shard::quorum::zones;
-use crate::wire::Outcome;
 
 /// Resends the write to the replicas that had another epoch or did not count yet.
 pub(super) fn retry_replicas(core: &mut Core, id: u64, put: &mut PutRequest) {

@@ -9,14 +9,15 @@
 //!
 //! Not here: the coordinator's side (`put::routes`), and applying the write (`replica_write`).
 
-use crate::ring::{Epoch, MemberNumber};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::ring::{Epoch, MemberNumber};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    Frame, Header, Kind, Payload, PeerMessage, Recipient, Relay, RelayRef, Relayed, Store,
+};
+
 use crate::shard::core::Core;
 use crate::shard::in_flight::send_buffer::To;
 use crate::shard::replies::Head;
-use crate::wire::{
-    Frame, Header, Kind, Payload, PeerMessage, Recipient, Relay, RelayRef, Relayed, Store,
-};
 
 /// Passes a coordinator's write on. Returns the frame that this node must then handle itself.
 pub(in crate::shard) fn pass_on(

@@ -4,18 +4,19 @@
 //! Invariant: a delta is acknowledged only once it is durable here, and a delta that is rejected
 //! changes nothing. Not here: what a delta changes (`local_replica`).
 
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Scope};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Decline, PeerMessage, Store, StoreReason, StoreRef};
+
 use super::{check_uncovered, is_simple_delete};
-use crate::causality::{Delta, Dot, DotSet, Value};
-use crate::key::Key;
-use crate::ring::{MemberNumber, Scope};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::flow_control::copy_flow::CopiedBytes;
 use crate::shard::in_flight::continuations::{AfterFsync, Coordinator};
 use crate::shard::replies::Head;
 use crate::storage::FoundKey;
-use crate::wire::{Decline, PeerMessage, Store, StoreReason, StoreRef};
 
 /// The bytes of a delta's key and values.
 fn payload_bytes(key: &Key, delta: &Delta<Value>) -> u64 {

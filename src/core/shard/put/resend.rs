@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::MemberNumber;
+
 use super::routes::Routes;
 use super::send::send_delta;
 use super::{AckState, PutRequest, Puts};
-use crate::ring::MemberNumber;
 use crate::shard::core::Core;
 
 /// The least time that a direct send gets before a fallback is asked.

@@ -20,17 +20,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ringdove_protocol::causality::{Dot, Value};
+use ringdove_protocol::ring::{MemberNumber, Token};
+use ringdove_protocol::wire::{FailureReason, Fetch, Fetched, PeerMessage, Write};
+
 use super::Puts;
 use super::dedup_cache::EarlierAttempt;
-use crate::causality::{Dot, Value};
-use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
 use crate::shard::in_flight::continuations::AfterRead;
 use crate::shard::in_flight::loads::Values;
 use crate::shard::local_replica::written::{as_written, is_second_write};
 use crate::shard::replies::{Head, ReplyTo};
-use crate::wire::{FailureReason, Fetch, Fetched, PeerMessage, Write};
 
 /// A search among the replicas for an earlier attempt at a write.
 #[derive(Debug)]

@@ -18,10 +18,11 @@
 
 use std::time::Duration;
 
-use crate::ring::{MemberNumber, Slot};
+use ringdove_protocol::ring::{MemberNumber, Slot};
+use ringdove_protocol::wire::Recipient;
+
 use crate::shard::core::Core;
 use crate::shard::flow_control::relays::Relays;
-use crate::wire::Recipient;
 
 /// The replicas that get a write through a relay, and are not treated like direct ones yet.
 #[derive(Debug)]

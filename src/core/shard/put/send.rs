@@ -3,13 +3,14 @@
 //!
 //! Invariant: for each write, a fallback stands in for at most one replica.
 
+use ringdove_protocol::ring::{MemberNumber, View};
+use ringdove_protocol::wire::WriteBatch;
+use ringdove_protocol::wire::{KeepHint, Payload, PeerMessage, Relay, Store, StoreReason};
+
 use super::routes::Routes;
 use super::{AckState, PutRequest, delta_bytes};
-use crate::ring::{MemberNumber, View};
 use crate::shard::core::Core;
 use crate::shard::replies::Head;
-use crate::wire::WriteBatch;
-use crate::wire::{KeepHint, Payload, PeerMessage, Relay, Store, StoreReason};
 
 /// How a write gets to the other replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

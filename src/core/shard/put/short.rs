@@ -11,10 +11,11 @@
 //!
 //! Not here: writes that a replica of another zone coordinates (`forward`).
 
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::Outcome;
+
 use super::{AckState, PutRequest};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::wire::Outcome;
 
 impl PutRequest {
     /// Whether the write has waited long enough, and goes on although its level is not met.

@@ -8,16 +8,17 @@
 //! Invariant: values are read from the disk only if the write has siblings. An acknowledgement that
 //! reports nothing is an ordinary one.
 
+use ringdove_protocol::causality::{Dot, DotSet};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Decline, PeerMessage};
+
 use super::Puts;
-use crate::causality::{Dot, DotSet};
-use crate::key::Key;
-use crate::ring::Slot;
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::in_flight::continuations::{AfterFsync, AfterRead, Coordinator, UncoveredCheck};
 use crate::shard::in_flight::loads::Values;
-use crate::wire::{Decline, PeerMessage};
 
 /// Loads the siblings of the overwrite `dot`, which has been applied, to see what their writers had
 /// seen.

@@ -3,14 +3,15 @@
 //! The write and its versions travel as one batch, so they need no further round trip or fsync. Not
 //! here: the versions of commands (`execution`).
 
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{Authorship, versions_of};
+use ringdove_protocol::wire::WriteBatch;
+
 use super::PutRequest;
-use crate::causality::{Delta, Dot, DotSet, Value};
-use crate::key::Key;
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::types::{Authorship, versions_of};
-use crate::wire::WriteBatch;
 
 /// The deltas that store a write's versions.
 pub(super) type Versions = Vec<(Key, Delta<Value>)>;

@@ -13,9 +13,9 @@ pub(super) mod zones;
 
 use std::collections::BTreeMap;
 
-use crate::ring::MemberNumber;
-use crate::rules::{Rule, holds};
-use crate::wire::{FailureReason, Level, literal};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{FailureReason, Level, literal};
 
 /// Returns how many of a key's replicas a level needs, or a failure if the key has too few.
 pub(super) fn replicas_needed(level: Level, replicas: usize) -> Result<usize, FailureReason> {
@@ -138,8 +138,9 @@ fn saturating_u8(count: usize) -> u8 {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::rules::without;
+
     use super::*;
-    use crate::rules::without;
 
     const A: MemberNumber = MemberNumber(1);
     const B: MemberNumber = MemberNumber(2);

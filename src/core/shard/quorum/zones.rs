@@ -6,11 +6,12 @@
 //! Invariant: a request always needs at least one node. Not here: the counting itself (`quorum`,
 //! `get`), and where slots are copied from (`anti_entropy::nearest`).
 
-use crate::ring::{MemberNumber, Slot, View};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::ring::{MemberNumber, Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{FailureReason, Level, Options, literal};
+
 use crate::shard::flow_control::slow_peers::SlowPeers;
 use crate::shard::quorum;
-use crate::wire::{FailureReason, Level, Options, literal};
 
 /// Whether a member's answer may count for a request that this node coordinates.
 pub(in crate::shard) fn is_in_scope(view: &View, options: Options, member: MemberNumber) -> bool {

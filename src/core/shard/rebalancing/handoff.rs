@@ -13,16 +13,17 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::causality::Actor;
-use crate::ring::steps::{Report, Stage};
-use crate::ring::{Epoch, MemberNumber, Partition, Slot, View};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::ring::steps::{Report, Stage};
+use ringdove_protocol::ring::{Epoch, MemberNumber, Partition, Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{Clocks, ClocksWanted, PeerMessage};
+
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::replica_sets::classes::{classes, leading_slot};
 use crate::shard::replies::Head;
-use crate::wire::{Clocks, ClocksWanted, PeerMessage};
 
 /// The most slots whose clocks one request asks for. The answer is no longer than a page.
 const MAX_CLOCKS_PER_REQUEST: usize = 1024;

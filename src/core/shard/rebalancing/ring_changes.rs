@@ -4,7 +4,8 @@
 //! Invariant: a slot is dropped only when all its replicas have its data, and no request here uses
 //! it. Not here: what each part does with a new ring, and retired actors (`actor_gc`).
 
-use crate::ring::{Slot, View};
+use ringdove_protocol::ring::{Slot, View};
+
 use crate::shard::Shard;
 
 impl Shard {

@@ -24,17 +24,18 @@
 
 use std::collections::BTreeSet;
 
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewal, Renewals, Value};
-use crate::key::Key;
-use crate::ring::{Slot, Token, View};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Renewal, Renewals, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::StoreReason;
+
 use crate::shard::Shard;
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::AfterRead;
 use crate::shard::in_flight::loads::Values;
 use crate::shard::local_replica::written::as_written;
 use crate::storage::{HintHead, HintId, ValuePointer};
-use crate::wire::StoreReason;
 
 /// Values of a key, and where they are stored.
 type KeyValues = (Slot, Key, Vec<(Dot, ValuePointer)>);

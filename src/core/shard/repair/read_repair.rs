@@ -12,17 +12,18 @@
 
 use std::collections::BTreeMap;
 
-use crate::causality::{Delta, Dot, Entry, Seen, Value};
-use crate::key::Key;
-use crate::ring::{MemberNumber, Token};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::{Delta, Dot, Entry, Seen, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{PeerMessage, Store, StoreReason};
+
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::{AfterRead, PendingRepair};
 use crate::shard::in_flight::loads::Values;
 use crate::shard::local_replica::written::as_written;
 use crate::shard::replies::Head;
 use crate::storage::ValuePointer;
-use crate::wire::{PeerMessage, Store, StoreReason};
 
 /// For this many milliseconds after a write, a replica behind a relay is not repaired with it. The
 /// read has probably overtaken the write, and a repair would take the value across the link again.

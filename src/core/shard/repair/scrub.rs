@@ -20,12 +20,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Entry, Renewals, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::pack::{pack, unpack};
+use ringdove_protocol::ring::{MemberNumber, Slot, Token, View};
+use ringdove_protocol::types::Subkey;
+use ringdove_protocol::wire::{Fetch, Fetched, PeerMessage};
 use serde::{Deserialize, Serialize};
 
-use crate::causality::{Delta, Dot, DotSet, Entry, Renewals, Value};
-use crate::key::Key;
-use crate::pack::{pack, unpack};
-use crate::ring::{MemberNumber, Slot, Token, View};
 use crate::shard::core::Core;
 use crate::shard::event::Now;
 use crate::shard::in_flight::continuations::AfterRead;
@@ -33,8 +35,6 @@ use crate::shard::in_flight::waiting::Waiting;
 use crate::shard::replica_sets::classes::leading_slot;
 use crate::shard::replies::Head;
 use crate::storage::{Body, Position, ValuePointer};
-use crate::types::Subkey;
-use crate::wire::{Fetch, Fetched, PeerMessage};
 
 /// What a key costs the disk besides the bytes of its values, and how much one step may cost.
 const KEY_COST: u64 = 4 << 10;
@@ -376,8 +376,9 @@ fn drop_deleted(core: &mut Core, repair: &ValueRepair, fetched: &Fetched) {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::causality::Actor;
+
     use super::*;
-    use crate::causality::Actor;
     use crate::shard::ShardConfig;
     use crate::storage::{MemoryDisk, Options, Store};
 

@@ -4,7 +4,8 @@
 //! counts, so between them the slots are divided into as many classes as the larger count. Both
 //! counts are powers of two, so each class lies in exactly one shard on either side.
 
-use crate::ring::{MemberNumber, Slot, View};
+use ringdove_protocol::ring::{MemberNumber, Slot, View};
+
 use crate::shard::core::Core;
 
 /// The number of classes between this node and a peer, which is the larger of their shard counts.

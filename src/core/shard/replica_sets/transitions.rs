@@ -31,9 +31,10 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::ring::steps::{Report, Stage};
-use crate::ring::{Epoch, MemberNumber, Partition, Slot, View};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::ring::steps::{Report, Stage};
+use ringdove_protocol::ring::{Epoch, MemberNumber, Partition, Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
+
 use crate::shard::core::Core;
 use crate::shard::core::transitions::IncomingSlot;
 use crate::shard::event::Effect;

@@ -2,10 +2,11 @@
 //!
 //! Not here: how a new replica comes to count (`transitions`).
 
-use crate::ring::{Epoch, MemberNumber, Partition, Scope, Slot};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::ring::{Epoch, MemberNumber, Partition, Scope, Slot};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{EpochRule, Frame, Level, Payload};
+
 use crate::shard::core::Core;
-use crate::wire::{EpochRule, Frame, Level, Payload};
 
 impl Core {
     /// Whether this node has just joined the replica set of a slot, and has not copied enough to

@@ -3,11 +3,14 @@
 //! Invariant: a sealed context is valid for one key in one cluster. Not here: what a write or a
 //! read does with the dots.
 
-use crate::causality::{DotSet, Secret, open_context, seal_stamped_context, stamp_of_context};
-use crate::key::Key;
-use crate::ring::View;
+use ringdove_protocol::causality::{
+    DotSet, Secret, open_context, seal_stamped_context, stamp_of_context,
+};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::View;
+use ringdove_protocol::wire::FailureReason;
+
 use crate::shard::core::Core;
-use crate::wire::FailureReason;
 
 impl Core {
     /// Verifies a client's sealed context, follows its stamp, and returns the dots that it covers.

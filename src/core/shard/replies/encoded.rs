@@ -4,11 +4,12 @@
 
 use std::ops::Range;
 
+use ringdove_protocol::ring::{MemberNumber, Token};
+use ringdove_protocol::wire::{FailureReason, Header, Kind, PROTOCOL_MAX};
+
 use super::{Head, ReplyTo};
-use crate::ring::{MemberNumber, Token};
 use crate::shard::core::Core;
 use crate::shard::in_flight::send_buffer::To;
-use crate::wire::{FailureReason, Header, Kind, PROTOCOL_MAX};
 
 impl Core {
     /// Queues a frame that is in the send buffer. The same frame may go to several receivers.

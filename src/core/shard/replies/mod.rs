@@ -6,12 +6,13 @@ mod contexts;
 mod encoded;
 pub(super) mod sizes;
 
-use crate::ring::{Epoch, MemberNumber, Token};
+use ringdove_protocol::ring::{Epoch, MemberNumber, Token};
+use ringdove_protocol::wire::{EpochRule, FailureReason, Frame, Payload, RequestOutcome, Response};
+
 use crate::shard::core::Core;
 use crate::shard::event::Effect;
 use crate::shard::in_flight::continuations::{Ready, WriteEnd};
 use crate::shard::in_flight::fault::scheduling_fault;
-use crate::wire::{EpochRule, FailureReason, Frame, Payload, RequestOutcome, Response};
 
 pub(in crate::shard) use crate::shard::in_flight::reply_to::{Head, ReplyTo};
 

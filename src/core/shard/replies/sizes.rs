@@ -1,6 +1,6 @@
 //! Size estimates for dots, so that a message with many clocks can be kept within its limit.
 
-use crate::causality::DotSet;
+use ringdove_protocol::causality::DotSet;
 
 /// A generous estimate of the bytes of a dot.
 pub(in crate::shard) const DOT_BYTES: u64 = 32;

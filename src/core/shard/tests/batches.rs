@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 
-use super::commands::{describe, parse};
-use crate::key::{DEFAULT_BUCKET, Key};
-use crate::ring::Token;
-use crate::wire::{
+use ringdove_protocol::key::{DEFAULT_BUCKET, Key};
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::{
     BatchTerms, BatchedCommand, Command, CommandBatch, CommandBatchBuilder, CommandRunner,
     Commands, ConfirmedReplica, KeyAccess, Level,
 };
+
+use super::commands::{describe, parse};
 
 /// Parses a body such as `j sadd a`.
 fn key_and_command(body: &str) -> Result<(Key, Command), Box<dyn Error>> {

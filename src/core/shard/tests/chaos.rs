@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
+use ringdove_protocol::causality::{Dot, DotSet, RetiredActors, open_context};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{Basis, Frame, Get, Level, Outcome, Put, Request, Response};
 
 use super::cluster::{Cluster, Plan};
-use crate::causality::{Dot, DotSet, RetiredActors, open_context};
-use crate::key::Key;
-use crate::ring::{Epoch, Token};
-use crate::wire::{Basis, Frame, Get, Level, Outcome, Put, Request, Response};
 
 /// Three keys of one slot and one of another, of the other shard.
 const KEYS: [&str; 4] = ["k", "k97223", "k81216", "c"];

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::error::Error;
 
 use bytes::Bytes;
-
-use crate::types::{Content, DataType};
-use crate::wire::{
+use ringdove_protocol::types::{Content, DataType};
+use ringdove_protocol::wire::{
     Command, CommandResult, Condition, Conditions, Expiry, HistoryCommand, HistoryResult,
     Increment, LeaseCommand, PastMember, ShownValue,
 };

@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Slot, Token};
+use ringdove_protocol::testing::histories;
+use ringdove_protocol::wire::{Basis, Frame, Level, Put, Request};
+
 use super::cluster::{Cluster, Plan};
-use crate::histories;
-use crate::key::Key;
-use crate::ring::{Epoch, Slot, Token};
-use crate::wire::{Basis, Frame, Level, Put, Request};
 
 fn cluster(filled: u32) -> Cluster {
     // Sixteen for each member, as in a ring that was just founded.

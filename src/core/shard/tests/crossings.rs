@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{Basis, Frame, Get, Level, Options, Put, Request, RequestOutcome};
 
 use super::cluster::{Cluster, Plan, ZoneLink};
-use crate::key::Key;
-use crate::ring::{Epoch, Token};
-use crate::wire::{Basis, Frame, Get, Level, Options, Put, Request, RequestOutcome};
 
 /// A value that is too large for the fast path.
 const LARGE: usize = 40_000;

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, Plan};
-use crate::key::Key;
-use crate::ring::{Epoch, MemberNumber, Token};
-use crate::shard::Event;
-use crate::storage::{Fault, IndexOptions};
-use crate::wire::{
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, MemberNumber, Token};
+use ringdove_protocol::wire::{
     Basis, FailureReason, Frame, Get, Level, Outcome, Payload, PeerMessage, Put, Request, Response,
     RetiredDotsRequest,
 };
+
+use super::cluster::{Cluster, Plan};
+use crate::shard::Event;
+use crate::storage::{Fault, IndexOptions};
 
 fn key() -> Key {
     Key::new("default", b"k").expect("a key")

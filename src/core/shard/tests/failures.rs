@@ -8,12 +8,15 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::rules::{Rule, without};
+use ringdove_protocol::wire::{
+    Basis, Frame, Get, Level, Outcome, Put, PutReply, Request, Response,
+};
+
 use super::cluster::{Cluster, Plan};
-use crate::key::Key;
-use crate::ring::{Epoch, Token};
-use crate::rules::{Rule, without};
 use crate::storage::Fault;
-use crate::wire::{Basis, Frame, Get, Level, Outcome, Put, PutReply, Request, Response};
 
 /// How a run that reached the fault ends.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -121,7 +124,9 @@ impl Run {
             Request::from(Get { key, floor, level, timeout_ms: 1_000, forwarded: false })
         });
         let Response::GetReply(reply) = reply else { panic!("{name} at n{node}: {reply:?}") };
-        let text = |value: &crate::causality::Value| String::from_utf8_lossy(&value.bytes).into();
+        let text = |value: &ringdove_protocol::causality::Value| {
+            String::from_utf8_lossy(&value.bytes).into()
+        };
         reply.values.iter().map(|(_, value)| text(value)).collect()
     }
 

@@ -5,17 +5,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-
-use super::cluster::{Cluster, Plan};
-use crate::histories;
-use crate::key::Key;
-use crate::ring::{BucketPolicy, Epoch, Token};
-use crate::shard::fast_path_switch::SLOW_PATH_ONLY;
-use crate::types::{Content, DataType};
-use crate::wire::{
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{BucketPolicy, Epoch, Token};
+use ringdove_protocol::testing::histories;
+use ringdove_protocol::types::{Content, DataType};
+use ringdove_protocol::wire::{
     Action, Basis, Command, Commands, Expiry, Frame, Get, Increment, Level, Operation, Options,
     Put, Renew, Request, Response, Ttl, Write,
 };
+
+use super::cluster::{Cluster, Plan};
+use crate::shard::fast_path_switch::SLOW_PATH_ONLY;
 
 /// Steps of the ring that end where they began: a replica is replaced, one is lost, and one is
 /// added.

@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-
-use super::cluster::Plan;
-use super::watches::{World, add, key};
-use crate::causality::Seen;
-use crate::key::{KEY_BYTES_MAX, Key};
-use crate::ring::{ClusterId, Epoch, Token};
-use crate::rules::{Rule, without};
-use crate::shard::{Effect, Event, Origin, ShardConfig, merge_changes};
-use crate::wire::{
+use ringdove_protocol::causality::Seen;
+use ringdove_protocol::key::{KEY_BYTES_MAX, Key};
+use ringdove_protocol::ring::{ClusterId, Epoch, Token};
+use ringdove_protocol::rules::{Rule, without};
+use ringdove_protocol::wire::{
     Basis, ChangePage, ChangeQuery, ClusterRequest, Command, Condition, Expiry, FailureReason,
     FeedPositions, Frame, Gap, Request, Response,
 };
+
+use super::cluster::Plan;
+use super::watches::{World, add, key};
+use crate::shard::{Effect, Event, Origin, ShardConfig, merge_changes};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -4,13 +4,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::steps::{
+    Limits, Newcomer, Progress, RingChange, advance, apply_changes,
+};
+use ringdove_protocol::ring::{Epoch, Member, Ring, Slot, Token};
+use ringdove_protocol::testing::rings::{member, ring_of};
+use ringdove_protocol::wire::{
+    Basis, CopyLimit, CopyProgress, Count, Frame, Level, Put, Request, StuckCause,
+};
+
 use super::cluster::{Cluster, Plan};
-use crate::key::Key;
-use crate::ring::steps::{Limits, Newcomer, Progress, RingChange, advance, apply_changes};
-use crate::ring::{Epoch, Member, Ring, Slot, Token};
-use crate::rings::{member, ring_of};
 use crate::shard::Metrics;
-use crate::wire::{Basis, CopyLimit, CopyProgress, Count, Frame, Level, Put, Request, StuckCause};
 
 /// The leader decides at most one ring in this time.
 const RING_INTERVAL: Duration = Duration::from_millis(200);

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, Plan};
-use crate::key::Key;
-use crate::ring::{Epoch, Slot, Token};
-use crate::shard::{merge_pages, merge_sorted_pages};
-use crate::storage::IndexOptions;
-use crate::wire::{
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Slot, Token};
+use ringdove_protocol::wire::{
     Basis, ClusterAnswer, FailureCode, Frame, KeyBounds, KeyPage, KeyQuery, Level, Put, Question,
     Request, Response, TypedKeyPage,
 };
+
+use super::cluster::{Cluster, Plan};
+use crate::shard::{merge_pages, merge_sorted_pages};
+use crate::storage::IndexOptions;
 
 /// Writes a key at a node, or deletes it there. The key may begin with a bucket and a slash.
 fn write(cluster: &mut Cluster, node: u16, request: u64, key: &str, value: Option<&str>) {

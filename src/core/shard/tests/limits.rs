@@ -5,12 +5,15 @@ mod scripts;
 
 use std::time::Duration;
 
+use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{
+    Basis, FailureCode, Frame, Level, Put, Question, Request, Response, Ttl, Write,
+};
+
 use super::cluster::{Cluster, Plan};
-use crate::key::{Key, VALUE_BYTES_MAX};
-use crate::ring::{Epoch, Token};
 use crate::shard::{Effect, Event, Now, Origin, Shard, ShardConfig};
 use crate::storage::{MemoryDisk, Options, Store};
-use crate::wire::{Basis, FailureCode, Frame, Level, Put, Question, Request, Response, Ttl, Write};
 
 fn put(key: &str, bytes: usize) -> Put {
     Put {

@@ -27,7 +27,7 @@ mod watches;
 use std::panic::catch_unwind;
 use std::path::{Path, PathBuf};
 
-use crate::rules::{Rule, without};
+use ringdove_protocol::rules::{Rule, without};
 
 use script::ScriptRunner;
 

@@ -71,20 +71,20 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::key::{Key, is_serial_bucket};
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::types::{Subkey, VersionName};
+use ringdove_protocol::wire::{
+    Action, Answer, Basis, BatchTerms, Commands, Conditions, Frame, Get, Level, Operation, Put,
+    Question, Renew, Request, Response, Ttl, Write,
+};
 
 use super::cluster::{Cluster, Plan, keep_history};
 use super::steps::member;
 use super::{batches, commands, trace};
-use crate::causality::Actor;
-use crate::key::{Key, is_serial_bucket};
-use crate::ring::{Epoch, Token};
 use crate::shard::{BatchOrigin, Event};
 use crate::storage::{DiskCall, Options, Store};
-use crate::types::{Subkey, VersionName};
-use crate::wire::{
-    Action, Answer, Basis, BatchTerms, Commands, Conditions, Frame, Get, Level, Operation, Put,
-    Question, Renew, Request, Response, Ttl, Write,
-};
 
 #[derive(Default)]
 pub(super) struct ScriptRunner {
@@ -284,7 +284,7 @@ impl ScriptRunner {
         if let Some(name) = args.named.get("as") {
             self.wanted.insert(request, name.clone());
         }
-        let options = crate::wire::Options::NONE.with_local(args.has("local"));
+        let options = ringdove_protocol::wire::Options::NONE.with_local(args.has("local"));
         let options = options.with_routed(args.has("routed"));
         let message = message.with_options(options.with_available(args.has("available")));
         let frame = Frame { slot: token.slot(), epoch: Epoch(1), request, token, message };
@@ -410,7 +410,7 @@ impl ScriptRunner {
 
     fn hints(&mut self, node: u16) -> Result<String, Box<dyn Error>> {
         let mut out = String::new();
-        let slot = crate::ring::Slot::new(0).expect("slot 0");
+        let slot = ringdove_protocol::ring::Slot::new(0).expect("slot 0");
         let shard = self.cluster().shard(node, slot);
         for (_, hint) in shard.store().hints() {
             let dots: Vec<String> = hint.delta.dots().map(trace::dot).collect();
@@ -461,7 +461,7 @@ impl ScriptRunner {
                 }
                 writeln!(out, "more={} missing {:?}", list.more, list.missing)?;
             }
-            Response::ClusterAnswer(crate::wire::ClusterAnswer::Keys(page)) => {
+            Response::ClusterAnswer(ringdove_protocol::wire::ClusterAnswer::Keys(page)) => {
                 for line in page.keys.iter().map(|line| &line.info) {
                     let key = String::from_utf8_lossy(&line.key);
                     writeln!(out, "{}/{key} has {} values", line.bucket, line.siblings)?;

@@ -5,7 +5,7 @@
 
 use std::error::Error;
 
-use crate::ring::{Change, Epoch, MemberNumber, Partition};
+use ringdove_protocol::ring::{Change, Epoch, MemberNumber, Partition};
 
 /// A member by its name in scripts.
 pub(super) fn member(name: &str) -> Result<MemberNumber, Box<dyn Error>> {

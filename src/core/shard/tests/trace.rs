@@ -2,15 +2,16 @@
 
 use std::fmt::Display;
 
-use super::commands;
-use crate::causality::{Delta, Dot, DotSet, Renewals, Value};
-use crate::ring::MemberNumber;
-use crate::ring::steps::{Report, Stage};
-use crate::shard::Effect;
-use crate::wire::{
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Renewals, Value};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::ring::steps::{Report, Stage};
+use ringdove_protocol::wire::{
     Action, BatchedReply, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply, Relay, Relayed,
     Request, Response, Source, Store, StoreReason,
 };
+
+use super::commands;
+use crate::shard::Effect;
 
 /// A dot as text. `n1:2` is the second write of node 1, and `n1'3:2` its second write after its
 /// third start.
@@ -109,7 +110,7 @@ fn describe_relayed(store: &Store) -> String {
 
 fn describe_request(request: &Request) -> String {
     match request {
-        Request::Put(crate::wire::Write { put, .. }) => {
+        Request::Put(ringdove_protocol::wire::Write { put, .. }) => {
             let kind = if put.value.is_some() { "Put" } else { "Put (delete)" };
             format!("{kind} {} level={}", put.key, put.level)
         }
@@ -136,8 +137,8 @@ fn describe_response(response: &Response) -> String {
         Response::Watched(watched) => format!("{watched:?}"),
         Response::Answer(answer) => format!("{answer:?}"),
         Response::Policies(list) => format!("{list:?}"),
-        Response::ClusterAnswer(crate::wire::ClusterAnswer::Keys(page)) => {
-            format!("Keys({:?})", crate::wire::KeyPage::from(page.clone()))
+        Response::ClusterAnswer(ringdove_protocol::wire::ClusterAnswer::Keys(page)) => {
+            format!("Keys({:?})", ringdove_protocol::wire::KeyPage::from(page.clone()))
         }
         Response::ClusterAnswer(answer) => format!("{answer:?}"),
     }

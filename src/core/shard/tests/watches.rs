@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use super::cluster::{Cluster, Plan};
-use crate::key::Key;
-use crate::ring::{Epoch, Token};
-use crate::rules::{Rule, without};
-use crate::shard::{Event, Metrics, Origin, ShardConfig};
-use crate::types::{Content, DataType};
-use crate::wire::{
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::rules::{Rule, without};
+use ringdove_protocol::types::{Content, DataType};
+use ringdove_protocol::wire::{
     Action, Basis, Command, Commands, FailureReason, Frame, Increment, KeyState, Level, Operation,
     Put, Request, Response, Ttl, Version, Watch, Watched, Write, literal,
 };
+
+use super::cluster::{Cluster, Plan};
+use crate::shard::{Event, Metrics, Origin, ShardConfig};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -28,16 +28,16 @@ mod sweep;
 use std::time::Duration;
 
 use rand::RngExt;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    Attempt, Command, CommandResult, Commands, CommitStep, FailureReason, Keyed, Response, SlotPart,
+};
 
 use super::core::Core;
 use super::in_flight::typed::timeout_ms;
 use super::in_flight::waiting::Waiting;
 use super::replies::ReplyTo;
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
-use crate::wire::{
-    Attempt, Command, CommandResult, Commands, CommitStep, FailureReason, Keyed, Response, SlotPart,
-};
 
 use state::{Abort, Phase, Transaction, writes};
 use steps::{Sender, Step, Steps, is_done};

@@ -5,16 +5,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use super::steps::is_done;
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
-use crate::shard::core::Core;
-use crate::shard::replies::ReplyTo;
-use crate::wire::{
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
     Attempt, Command, CommandResult, Commands, FailureReason, Outcome, PutReply, Response, Results,
     SlotPart, literal,
 };
+
+use super::steps::is_done;
+use crate::shard::core::Core;
+use crate::shard::replies::ReplyTo;
 
 /// What a transaction waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

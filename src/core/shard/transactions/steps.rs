@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::key::Key;
-use crate::ring::Token;
-use crate::shard::core::Core;
-use crate::shard::event::{Effect, Origin};
-use crate::wire::{
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::{
     Action, Command, CommandResult, Commands, CommitStep, Frame, Level, Operation, Request, Results,
 };
+
+use crate::shard::core::Core;
+use crate::shard::event::{Effect, Origin};
 
 /// Who waits for the answer to a step.
 #[derive(Debug, Clone, Copy)]

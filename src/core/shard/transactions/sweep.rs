@@ -7,14 +7,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::Subkey;
+use ringdove_protocol::wire::{Attempt, CommitStep, Intent, Response};
+
 use super::steps::{Sender, Step, Steps, is_done};
-use crate::causality::Dot;
-use crate::key::Key;
-use crate::ring::{Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
-use crate::types::Subkey;
-use crate::wire::{Attempt, CommitStep, Intent, Response};
 
 /// What has been there for this long has been left. Each further replica waits that much longer.
 const LEFT_AFTER: Duration = Duration::from_secs(2);

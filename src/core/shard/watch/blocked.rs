@@ -9,13 +9,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::key::Key;
-use crate::ring::{Token, View};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Token, View};
+use ringdove_protocol::types::{DataType, Subkey, list};
+use ringdove_protocol::wire::{Blocked, FailureReason, Response, Watched};
+
 use crate::shard::core::Core;
 use crate::shard::in_flight::waiting::Waiting;
 use crate::shard::replies::ReplyTo;
-use crate::types::{DataType, Subkey, list};
-use crate::wire::{Blocked, FailureReason, Response, Watched};
 
 /// After this time further waiters are woken, because the first may have gone without a pop.
 const RECHECK_DELAY: Duration = Duration::from_millis(250);

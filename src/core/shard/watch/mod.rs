@@ -5,7 +5,7 @@
 //! when its replica set changes or loses a member. Otherwise an idle watcher costs nothing until
 //! its wait is over. Its client then asks again, which reads the key once more.
 //!
-//! A read is a [`Command::Read`](crate::wire::Command::Read), so it works for all types, and leaves
+//! A read is a [`Command::Read`](ringdove_protocol::wire::Command::Read), so it works for all types, and leaves
 //! the local replica with all that the answering replicas had. Any later state of the key therefore
 //! reaches this replica as a change, at the latest by anti-entropy.
 //!
@@ -19,19 +19,20 @@ mod reads;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Token, View};
+use ringdove_protocol::wire::{
+    Action, FailureReason, Level, Operation, Options, Request, Response, Version, Watch, Watched,
+    literal,
+};
+
 use super::Shard;
 use super::in_flight::typed::timeout_ms;
 use super::in_flight::waiting::Waiting;
 use super::quorum::zones;
 use super::replies::ReplyTo;
-use crate::causality::DotSet;
-use crate::key::Key;
-use crate::ring::{Token, View};
 use crate::shard::in_flight::fault::scheduling_fault;
-use crate::wire::{
-    Action, FailureReason, Level, Operation, Options, Request, Response, Version, Watch, Watched,
-    literal,
-};
 
 /// What the watchers that share reads have in common.
 #[derive(Debug, Clone, PartialEq, Eq)]

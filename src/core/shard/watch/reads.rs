@@ -5,18 +5,19 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    Command, CommandResult, FailureReason, KeyState, Response, Results, WAIT_MS_MAX, Watched,
+    literal,
+};
+
 use super::{Activity, WatchedKey, Watcher};
-use crate::causality::DotSet;
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
 use crate::shard::Shard;
 use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
 use crate::shard::replies::ReplyTo;
-use crate::wire::{
-    Command, CommandResult, FailureReason, KeyState, Response, Results, WAIT_MS_MAX, Watched,
-    literal,
-};
 
 /// The most reads of watched keys in flight.
 const READS_MAX: usize = 256;

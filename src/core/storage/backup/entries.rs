@@ -8,11 +8,12 @@ use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
 
+use ringdove_protocol::causality::{Entry, Value};
+use ringdove_protocol::key::Key;
+
 use super::snapshot::{Snapshot, with_snapshot};
 use super::typed::{TypedValue, typed_values};
 use super::writer::BackupError;
-use crate::causality::{Entry, Value};
-use crate::key::Key;
 use crate::storage::{Options, ReadResult, Store, StoreError, ValuePointer};
 
 /// What a key of a backup holds. After concurrent writes of different types, it has several.

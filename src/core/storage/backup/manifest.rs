@@ -25,7 +25,8 @@ use std::io::{self, ErrorKind};
 use std::path::{Component, Path};
 use std::str::FromStr;
 
-use crate::checksum::{crc32c, crc32c_append};
+use ringdove_protocol::checksum::{crc32c, crc32c_append};
+
 use crate::storage::{Batch, LogEnd};
 
 /// The file name of the manifest in a backup.

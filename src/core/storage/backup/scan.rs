@@ -9,7 +9,8 @@
 //! Invariant: the scan relies only on the bytes, and no input makes it panic. Not here: whether the
 //! records are consistent with each other, which only replaying the log shows (`verify`).
 
-use crate::key::Key;
+use ringdove_protocol::key::Key;
+
 use crate::storage::files::names::file_name;
 use crate::storage::files::zeros;
 use crate::storage::log::batch::{self, ALIGNMENT, BatchError, Header};

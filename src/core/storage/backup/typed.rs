@@ -6,12 +6,14 @@
 use std::io;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Dot, Entry, Value, as_shown, later};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::types::{
+    Cell, Content, DataType, Run, Section, Subkey, TtlRecord, TtlRecords, list,
+};
 
-use crate::causality::{Dot, Entry, Value, as_shown, later};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 use crate::storage::{Store, StoreError, ValuePointer};
-use crate::types::{Cell, Content, DataType, Run, Section, Subkey, TtlRecord, TtlRecords, list};
 
 /// All that a key holds of one type.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -12,12 +12,13 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use ringdove_protocol::causality::Entry;
+use ringdove_protocol::key::Key;
+
 use super::live_values::LiveValues;
 use super::manifest::FileChecksum;
 use super::scan::{Damage, Scan};
 use super::snapshot::{Snapshot, with_snapshot};
-use crate::causality::Entry;
-use crate::key::Key;
 use crate::storage::files::names::file_name;
 use crate::storage::log::record::decode_value;
 use crate::storage::{Batch, FileName, LogEnd, Options, Store, StoreError, ValuePointer};

@@ -11,11 +11,12 @@ use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use ringdove_protocol::checksum::{crc32c, crc32c_append};
+use ringdove_protocol::fields::{Reader, WriteFields};
+
 use super::directory::{Directory, DirectoryError, NOTE};
 use super::disk::lacks_room;
 use super::private;
-use crate::checksum::{crc32c, crc32c_append};
-use crate::fields::{Reader, WriteFields};
 use crate::storage::FileName;
 
 /// The file that reserves space for saving meta files.

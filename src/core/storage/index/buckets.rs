@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use crate::checksum::crc32c;
-use crate::key::parts;
-use crate::ring::Slot;
+use ringdove_protocol::checksum::crc32c;
+use ringdove_protocol::key::parts;
+use ringdove_protocol::ring::Slot;
 
 /// The number of keys for each hash of a bucket and each slot, unless that is 0.
 #[derive(Debug, Default)]

@@ -10,6 +10,11 @@
 use std::collections::{VecDeque, btree_map};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
+use ringdove_protocol::key::{self, Key};
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::Subkey;
+
 use super::collections::{entry_memory, summary_memory};
 use super::entry::IndexEntry;
 use super::ordered::Lookup;
@@ -17,11 +22,7 @@ use super::slots::{Hand, Index, SlotIndex};
 use super::stored::{Cold, Span};
 use super::subkeys::parent_of;
 use super::summary::SummaryBuilder;
-use crate::key::{self, Key};
-use crate::ring::{Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::storage::Position;
-use crate::types::Subkey;
 
 /// How many subkeys of a large key are looked at in one go.
 const SUBKEYS_PER_VISIT: usize = 256;

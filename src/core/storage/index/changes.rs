@@ -6,6 +6,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Dot, DotSet, Entry};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
 
 use super::collections::known_to;
 use super::entry::{IndexEntry, account_replacement};
@@ -13,10 +17,6 @@ use super::ordered::Lookup;
 use super::packed::PackedKey;
 use super::slots::{Counts, Index, LoggedDelete, SlotIndex};
 use super::space;
-use crate::causality::{Dot, DotSet, Entry};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::storage::log::record::EntryDots;
 use crate::storage::{HintHead, HintId, ValuePointer};
 
@@ -75,14 +75,16 @@ impl Index {
         now: Option<IndexEntry>,
     ) {
         self.load(token, key);
-        if crate::key::is_subkey(key) {
+        if ringdove_protocol::key::is_subkey(key) {
             let at = (token, Key::unchecked(Bytes::copy_from_slice(key)));
             return self.replace_subkey(&at, dots, now);
         }
         let index = self.slot_mut(slot);
         let (spot, in_slot) = (index.keys.find(token, key), index.counts.keys);
-        let summary =
-            index.collections.as_ref().and_then(|it| it.summary(token, crate::key::parts(key)));
+        let summary = index
+            .collections
+            .as_ref()
+            .and_then(|it| it.summary(token, ringdove_protocol::key::parts(key)));
         let (is_counted, in_shard) =
             (summary.is_some_and(|(_, it)| it.is_live()), self.counts.keys);
         self.replace_entry_at(spot, (slot, token, key), dots, now);

@@ -10,15 +10,16 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Bound::{self, Excluded, Unbounded};
 
+use ringdove_protocol::causality::{Actor, Dot, DotSet};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::types::{DataType, Section, Subkey};
+
 use super::entry::{IndexEntry, account_replacement};
 use super::space::SpaceUsage;
 use super::summaries::Summaries;
 use super::summary::{Collection, live_values};
-use crate::causality::{Actor, Dot, DotSet};
-use crate::key::Key;
-use crate::ring::Token;
 use crate::storage::Position;
-use crate::types::{DataType, Section, Subkey};
 
 /// The approximate memory of an entry besides its key's bytes, in the two trees that list it.
 const ENTRY_BYTES: u64 = 270;

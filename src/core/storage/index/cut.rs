@@ -12,10 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
+use ringdove_protocol::fields::Reader;
+use ringdove_protocol::ring::Slot;
+
 use super::entry::IndexEntry;
 use super::name_changes::{self, Chunk};
-use crate::fields::Reader;
-use crate::ring::Slot;
 use crate::storage::files::index_files::IndexFiles;
 use crate::storage::runs::NAME_FRONT;
 use crate::storage::runs::run::{Run, RunPlan};

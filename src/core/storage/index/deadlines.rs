@@ -8,9 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::ring::{Slot, Token};
+
 use super::options::DEADLINE_BYTES;
-use crate::causality::Dot;
-use crate::ring::{Slot, Token};
 use crate::storage::Position;
 
 /// A value with a TTL: its expiry in milliseconds since 1970, its key's token, and its dot.

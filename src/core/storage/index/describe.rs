@@ -5,14 +5,15 @@
 use std::io::{self, ErrorKind, Write};
 use std::sync::Arc;
 
+use ringdove_protocol::causality::RetiredActors;
+use ringdove_protocol::fields::Malformed;
+use ringdove_protocol::key::split_name;
+use ringdove_protocol::ring::Token;
+
 use super::options::IndexOptions;
 use super::rows;
 use super::slots::Index;
 use super::stored::Stored;
-use crate::causality::RetiredActors;
-use crate::fields::Malformed;
-use crate::key::split_name;
-use crate::ring::Token;
 use crate::storage::files::names::{MANIFEST_FILE, run_file};
 use crate::storage::files::real_index_files::ScratchFiles;
 use crate::storage::runs::cursor::Cursor;

@@ -4,8 +4,9 @@
 
 use std::cell::Cell;
 
+use ringdove_protocol::causality::{Dot, DotSet, Entry, Renewals};
+
 use super::space::{self, SpaceUsage};
-use crate::causality::{Dot, DotSet, Entry, Renewals};
 use crate::storage::{ValuePointer, VictimSegments};
 
 /// A key's entry in the index. The common case of one value, no renewal and no residual context

@@ -9,7 +9,7 @@
 
 use std::cell::Cell;
 
-use crate::ring::{SLOTS, Slot};
+use ringdove_protocol::ring::{SLOTS, Slot};
 
 /// The number of slots whose stale bits share one word.
 const GROUP: usize = u64::BITS as usize;

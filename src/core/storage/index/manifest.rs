@@ -9,6 +9,11 @@ use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Actor, DotSet, Resolve, RetiredActors};
+use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::types::Subkey;
 
 use super::collections::summary_memory;
 use super::cut::{Cut, Unsaved};
@@ -18,17 +23,12 @@ use super::slots::{Counts, Index, LoggedDelete, SlotIndex};
 use super::space::SpaceUsage;
 use super::stored::Stored;
 use super::summary::Collection;
-use crate::causality::{Actor, DotSet, Resolve, RetiredActors};
-use crate::fields::{Malformed, Reader, WriteFields};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 use crate::storage::files::index_files::IndexFiles;
 use crate::storage::files::names::MANIFEST_FILE;
 use crate::storage::log::record::{Record, RecordWriter, Records};
 use crate::storage::runs::run::{Run, RunName};
 use crate::storage::runs::{damaged, small_varint};
 use crate::storage::{Body, Counters, HintHead, HintId, LogEnd, MetaFiles};
-use crate::types::Subkey;
 
 const FORMAT: u16 = 3;
 /// No count is believed to be larger, so that their sums cannot overflow.
@@ -297,7 +297,7 @@ impl Index {
         let large: BTreeMap<_, _> = read_list(reader, |it| {
             let first = it.run()?;
             let (bucket, name, _) =
-                crate::key::split_subkey(first).ok_or(Malformed("an invalid key"))?;
+                ringdove_protocol::key::split_subkey(first).ok_or(Malformed("an invalid key"))?;
             let token =
                 if bucket.is_empty() { slot.first_token() } else { Token::of_stored(first) };
             Ok(((token, Key::of_parts(bucket, name)), Collection::decode(it)?))

@@ -8,8 +8,8 @@ use std::collections::binary_heap::PeekMut;
 use std::collections::{BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
-use crate::key;
-use crate::ring::Slot;
+use ringdove_protocol::key;
+use ringdove_protocol::ring::Slot;
 
 /// A chunk is full with this many changes or bytes. Sorting it holds up the shard for about 2 ms.
 const CHUNK_CHANGES: usize = 16_384;

@@ -10,10 +10,11 @@
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::rules::{Rule, holds};
+
 use super::slots::Index;
 use super::stored::{Span, Stored};
-use crate::ring::Slot;
-use crate::rules::{Rule, holds};
 use crate::storage::runs::NAME_FRONT;
 
 /// A listing reads this many rows at first, and then twice as many each time up to the maximum.
@@ -56,7 +57,7 @@ impl Index {
         self.stored.is_some() && self.options.has_names
     }
 
-    /// Notes whether the key with these [`Key::as_bytes`](crate::key::Key::as_bytes) has any entry.
+    /// Notes whether the key with these [`Key::as_bytes`](ringdove_protocol::key::Key::as_bytes) has any entry.
     #[inline(never)]
     pub(super) fn note_name(&mut self, key: &[u8], exists: bool) {
         if self.has_names() {

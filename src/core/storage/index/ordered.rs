@@ -15,8 +15,9 @@
 //! Invariant: a walk gives the same result as a sorted map. Not here: what is stored for a key
 //! (`entry`).
 
+use ringdove_protocol::ring::{Slot, Token};
+
 use super::packed::PackedKey;
-use crate::ring::{Slot, Token};
 
 /// The number of a token's low bits that are not its slot number.
 const WITHIN_SLOT: u32 = 50;

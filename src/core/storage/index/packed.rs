@@ -4,8 +4,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use bytes::Bytes;
-
-use crate::key::{DEFAULT_FRONT, Key};
+use ringdove_protocol::key::{DEFAULT_FRONT, Key};
 
 /// The maximum size of an inline key. The bucket's name counts, unless it is the default bucket.
 const INLINE_BYTES: usize = 22;

@@ -10,10 +10,11 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::causality::{DotSet, Entry};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+
 use super::slots::Index;
-use crate::causality::{DotSet, Entry};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 use crate::storage::RangeContext;
 
 impl Index {

@@ -8,9 +8,10 @@
 //! | the residual context | dot set |
 //! | whether renewals follow, and those | u8, renewals |
 
+use ringdove_protocol::causality::{Actor, Dot, DotSet, Entry, Renewals, Resolve, RetiredActors};
+use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
+
 use super::entry::IndexEntry;
-use crate::causality::{Actor, Dot, DotSet, Entry, Renewals, Resolve, RetiredActors};
-use crate::fields::{Malformed, Reader, WriteFields};
 use crate::storage::ValuePointer;
 use crate::storage::runs::small_varint;
 

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::fields::WriteFields;
+use ringdove_protocol::ring::{Slot, Token};
+
 use super::cut::{Cut, SlotCopy, Unsaved};
 use super::rows;
 use super::slots::{Index, SlotIndex};
-use crate::fields::WriteFields;
-use crate::ring::{Slot, Token};
 use crate::storage::Position;
 use crate::storage::runs::TOKEN_BYTES;
 use crate::storage::runs::run::Run;

@@ -8,6 +8,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
 
+use ringdove_protocol::causality::{Actor, Dot, DotSet, RetiredActors};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{SLOTS, Slot, Token};
+
 use super::buckets::Buckets;
 use super::collections::{Collections, entry_memory, known_to, summary_memory, unknown_to};
 use super::cut::{Cut, Unsaved};
@@ -20,9 +24,6 @@ use super::ordered::OrderedTable;
 use super::packed::PackedKey;
 use super::space::{self, SpaceUsage};
 use super::stored::Stored;
-use crate::causality::{Actor, Dot, DotSet, RetiredActors};
-use crate::key::Key;
-use crate::ring::{SLOTS, Slot, Token};
 use crate::storage::log::batch::HEADER_BYTES;
 use crate::storage::log::removed::RemovedSegments;
 use crate::storage::{HintHead, HintId, KeyUse, Position, RangeContext, ValuePointer};
@@ -80,7 +81,7 @@ impl Counts {
     /// The key of a subkey is counted by its summary.
     pub(super) fn of_subkey(key: &[u8], entry: Option<&IndexEntry>) -> Self {
         let counts = Counts { keys: 0, subkeys: entry.is_some().into(), ..Counts::of_plain(entry) };
-        match entry.is_some() && crate::key::is_history(key) {
+        match entry.is_some() && ringdove_protocol::key::is_history(key) {
             true => Counts { bytes: 0, version_bytes: counts.bytes + key.len() as u64, ..counts },
             false => counts,
         }

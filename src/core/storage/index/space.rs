@@ -4,8 +4,9 @@
 //! compaction terminates if there are no new writes. The sizes are estimates that are off by a few
 //! per cent. Not here: the decisions that use these counts (`compact`).
 
-use crate::fields::{Malformed, Reader, WriteFields};
-use crate::key::DEFAULT_FRONT;
+use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
+use ringdove_protocol::key::DEFAULT_FRONT;
+
 use crate::storage::ValuePointer;
 use crate::storage::log::removed::RemovedSegments;
 use crate::storage::runs::small_varint;

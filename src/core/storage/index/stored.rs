@@ -15,10 +15,11 @@ use std::io::{self, ErrorKind};
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
+use ringdove_protocol::fields::Malformed;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+
 use super::options::{IndexOptions, IndexStats};
-use crate::fields::Malformed;
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
 use crate::storage::files::index_files::IndexFiles;
 use crate::storage::files::names::MANIFEST_FILE;
 use crate::storage::runs::cursor::{Block, Cursor};

@@ -4,16 +4,17 @@
 //! Invariant: a key counts once, whether it has a plain value, live subkeys, or both. Not here: the
 //! entries and summaries of one slot (`collections`).
 
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::key::{self, Key};
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{Section, Subkey, VersionName};
+
 use super::collections::{Collections, entry_memory, summary_memory};
 use super::entry::{IndexEntry, account_replacement};
 use super::slots::{Counts, Index};
 use super::summary::{Collection, live_values};
-use crate::causality::Dot;
-use crate::key::{self, Key};
-use crate::ring::{Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::storage::Position;
-use crate::types::{Section, Subkey, VersionName};
 
 /// What the index's totals depend on in a summary.
 #[derive(Clone, Copy, Default)]

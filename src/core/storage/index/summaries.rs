@@ -8,8 +8,9 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use ringdove_protocol::ring::Token;
+
 use super::summary::Collection;
-use crate::ring::Token;
 use crate::storage::Position;
 
 /// A map from a client's key to its summary.
@@ -84,8 +85,9 @@ impl Summaries {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::key::Key;
+
     use super::*;
-    use crate::key::Key;
 
     #[test]
     fn keys_with_one_token_stay_apart_and_in_order() {

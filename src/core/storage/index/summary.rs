@@ -6,11 +6,12 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use ringdove_protocol::causality::later;
+use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{DataType, Section, Subkey};
+
 use super::entry::IndexEntry;
-use crate::causality::later;
-use crate::fields::{Malformed, Reader, WriteFields};
-use crate::key::Key;
-use crate::types::{DataType, Section, Subkey};
 
 /// A summary of one key's subkeys.
 #[derive(Debug, Clone, Default)]

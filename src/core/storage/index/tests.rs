@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::causality::{Actor, Dot, DotSet, Entry, Value};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
-use crate::rules::{Rule, without};
+use ringdove_protocol::causality::{Actor, Dot, DotSet, Entry, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::rules::{Rule, without};
+
 use crate::storage::{Body, Counters, Fault, IndexFiles, IndexOptions, MemoryDisk, Options, Store};
 
 const CACHE_BYTES: u64 = 40_000;
@@ -399,7 +400,7 @@ fn every_rule_is_needed_by_its_test() {
 
 #[test]
 fn a_lookup_among_deleted_members_does_not_pass_them_all() {
-    use crate::types::{DataType, Subkey};
+    use ringdove_protocol::types::{DataType, Subkey};
     let parent = key(0);
     let member = |number: u32| Subkey::member(DataType::Set, &number.to_be_bytes()).key(&parent);
     let mut indexed = Indexed::new(INDEX);

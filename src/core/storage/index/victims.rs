@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
+use ringdove_protocol::causality::{Dot, Entry};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+
 use super::slots::Index;
 use super::walk::Held;
-use crate::causality::{Dot, Entry};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 use crate::storage::{HintHead, HintId, Position, ValuePointer, VictimSegments};
 
 /// A search in the runs goes on until it has found this many keys, because it begins with a seek in

@@ -11,6 +11,12 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::ops::{ControlFlow, RangeInclusive};
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Dot, DotSet};
+use ringdove_protocol::fields::Malformed;
+use ringdove_protocol::key::{self, Key};
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::Subkey;
 
 use super::entry::IndexEntry;
 use super::packed::PackedKey;
@@ -18,14 +24,8 @@ use super::rows;
 use super::slots::{Index, SlotIndex};
 use super::stored::{Cold, Span, Stored};
 use super::summary::{Collection, SummaryBuilder};
-use crate::causality::{Dot, DotSet};
-use crate::fields::Malformed;
-use crate::key::{self, Key};
-use crate::ring::{Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::storage::Position;
 use crate::storage::runs::{NAME_FRONT, TOKEN_BYTES, row_key, token_of};
-use crate::types::Subkey;
 
 /// A walk reads this many rows at first, and then twice as many each time up to the maximum.
 const FIRST_ROWS: usize = 4;

@@ -29,8 +29,9 @@
 
 use std::io::{self, Read};
 
-use crate::checksum::{crc32c, crc32c_append};
-use crate::fields::{Malformed, Reader, WriteFields};
+use ringdove_protocol::checksum::{crc32c, crc32c_append};
+use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
+
 use crate::storage::{Batch, LogEnd};
 
 /// The size of a batch's header.

@@ -32,11 +32,12 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
+use ringdove_protocol::ring::Slot;
+
 use super::damage::read_file;
 use super::record::Records;
 use super::removed::{RemovedRun, RemovedSegments};
-use crate::fields::{Malformed, Reader, WriteFields};
-use crate::ring::Slot;
 use crate::storage::LogEnd;
 use crate::storage::files::meta_files::note_file;
 use crate::storage::{Batch, Disk, FileName, MetaFiles, StoreError};

@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Slot;
+
 use super::batch::{BatchError, HEADER_BYTES, Header};
 use super::record::{Record, Records};
-use crate::key::Key;
-use crate::ring::Slot;
 use crate::storage::files::disk::is_bad_sector;
 use crate::storage::{Disk, StoreError};
 

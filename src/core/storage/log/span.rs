@@ -5,9 +5,10 @@
 
 use std::io::{self, ErrorKind, Read};
 
+use ringdove_protocol::ring::Slot;
+
 use super::batch::{self, HEADER_BYTES};
 use super::record::{Record, Records};
-use crate::ring::Slot;
 use crate::storage::LogEnd;
 
 /// The range of batches in one segment.

@@ -7,8 +7,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::causality::{Actor, Dot};
-use crate::ring::{SLOTS, Slot};
+use ringdove_protocol::causality::{Actor, Dot};
+use ringdove_protocol::ring::{SLOTS, Slot};
+
 use crate::storage::log::checkpoint::Counters;
 use crate::storage::log::record::Record;
 

@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ringdove_protocol::rules::{Rule, holds};
+
 use super::replay::Replay;
 use super::tail_repair::Extent;
-use crate::rules::{Rule, holds};
 use crate::storage::files::zeros;
 use crate::storage::index::manifest::LogPlace;
 use crate::storage::index::slots::Index;

@@ -22,12 +22,13 @@
 
 use std::sync::Arc;
 
+use ringdove_protocol::rules::{Rule, holds};
+
 use super::index_files::{Log, resume, without_runs};
 use super::minted::MintedCounters;
 use super::reader::{End, LogReader};
 use super::replay::Replay;
 use super::tail_repair::TailRepair;
-use crate::rules::{Rule, holds};
 use crate::storage::files::names::MANIFEST_FILE;
 use crate::storage::index::slots::Index;
 use crate::storage::log::checkpoint::Checkpoint;

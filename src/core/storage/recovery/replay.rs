@@ -3,9 +3,10 @@
 //! Invariant: a record that contradicts earlier ones is an error that names the contradiction. Not
 //! here: where the records come from (`recover`), and their effect on the index (`index`).
 
+use ringdove_protocol::causality::Resolve;
+use ringdove_protocol::ring::Token;
+
 use super::minted::MintedCounters;
-use crate::causality::Resolve;
-use crate::ring::Token;
 use crate::storage::index::entry::IndexEntry;
 use crate::storage::index::slots::Index;
 use crate::storage::index::stored::Stored;

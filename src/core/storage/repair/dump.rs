@@ -7,8 +7,9 @@
 use std::fmt::{self, Display};
 use std::io::{self, Write};
 
-use crate::causality::{Actor, Dot, DotSet, Renewal, Renewals};
-use crate::key::Key;
+use ringdove_protocol::causality::{Actor, Dot, DotSet, Renewal, Renewals};
+use ringdove_protocol::key::Key;
+
 use crate::storage::ValuePointer;
 use crate::storage::files::directory::NOTE;
 use crate::storage::files::meta_files::MetaFiles;

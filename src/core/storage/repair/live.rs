@@ -10,9 +10,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::causality::Dot;
-use crate::key::Key;
-use crate::ring::Slot;
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Slot;
+
 use crate::storage::log::batch::{self, HEADER_BYTES};
 use crate::storage::log::record::{Record, Records, Stored};
 use crate::storage::log::segment::SegmentFile;
@@ -123,9 +124,10 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::causality::{Actor, Delta, DotSet, Entry, Value};
+    use ringdove_protocol::ring::Token;
+
     use super::*;
-    use crate::causality::{Actor, Delta, DotSet, Entry, Value};
-    use crate::ring::Token;
     use crate::storage::files::names::file_name;
     use crate::storage::{Body, MemoryDisk, Options, ValuePointer};
 

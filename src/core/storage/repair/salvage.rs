@@ -29,10 +29,12 @@ use std::fmt;
 use std::ops::{Bound, Range};
 use std::rc::Rc;
 
-use crate::causality::{Actor, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
-use crate::key::Key;
-use crate::ring::{SLOTS, Slot, Token};
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::{Actor, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{SLOTS, Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::Subkey;
+
 use crate::storage::files::names::{file_name, segment_number};
 use crate::storage::log::batch::{self, ALIGNMENT, BatchError};
 use crate::storage::log::checkpoint::Checkpoint;
@@ -44,7 +46,6 @@ use crate::storage::{
     Batch, Body, Disk, HintHead, HintId, IndexOptions, LogEnd, Options, RangeContext, Store,
     StoreError, ValuePointer,
 };
-use crate::types::Subkey;
 
 /// The number of entries that are written in one batch.
 const ENTRIES_PER_BATCH: usize = 1024;

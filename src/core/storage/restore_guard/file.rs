@@ -44,10 +44,11 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::causality::Actor;
-use crate::checksum::{crc32c, crc32c_append};
-use crate::fields::WriteFields;
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::checksum::{crc32c, crc32c_append};
+use ringdove_protocol::fields::WriteFields;
+use ringdove_protocol::rules::{Rule, holds};
+
 use crate::storage::files::lock::LockedFile;
 use crate::storage::{Batch, LogEnd, Witness};
 
@@ -350,8 +351,9 @@ fn boot_id() -> io::Result<[u8; 16]> {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::rules::without;
+
     use super::*;
-    use crate::rules::without;
 
     fn end(batch: u64, link: u32) -> LogEnd {
         LogEnd { batch: Batch(batch), link }

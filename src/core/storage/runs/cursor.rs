@@ -4,10 +4,11 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use ringdove_protocol::fields::{Malformed, Reader};
+use ringdove_protocol::ring::Token;
+
 use super::run::Run;
 use super::{TOKEN_BYTES, damaged, token_of};
-use crate::fields::{Malformed, Reader};
-use crate::ring::Token;
 
 /// The rows of a block, without its checksum.
 pub(in crate::storage) type Block = Arc<Vec<u8>>;

@@ -1,8 +1,8 @@
 //! A Bloom filter of tokens, in which all bits of a token are in one word. So a test costs one cache
 //! miss.
 
-use crate::fields::{Malformed, Reader, WriteFields};
-use crate::ring::Token;
+use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
+use ringdove_protocol::ring::Token;
 
 /// With these, about one absent token in 70 passes.
 const BITS_PER_TOKEN: u64 = 12;

@@ -11,11 +11,12 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+
 use super::cursor::{Cursor, uncached};
 use super::run::{Run, RunPlan};
 use super::{NAME_FRONT, token_of};
-use crate::ring::{Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::storage::files::index_files::IndexFiles;
 
 /// How many runs of similar size are merged.

@@ -17,8 +17,8 @@ mod tests;
 
 use std::io::{self, ErrorKind};
 
-use crate::fields::Malformed;
-use crate::ring::Token;
+use ringdove_protocol::fields::Malformed;
+use ringdove_protocol::ring::Token;
 
 /// The length of the token at the start of a row's key.
 pub(super) const TOKEN_BYTES: usize = 8;
@@ -49,6 +49,8 @@ pub(super) fn damaged(file: &str, why: impl std::fmt::Display) -> io::Error {
 }
 
 /// Reads a varint that must fit into 32 bits.
-pub(super) fn small_varint(reader: &mut crate::fields::Reader<'_>) -> Result<u32, Malformed> {
+pub(super) fn small_varint(
+    reader: &mut ringdove_protocol::fields::Reader<'_>,
+) -> Result<u32, Malformed> {
     u32::try_from(reader.varint()?).map_err(|_| Malformed("a number that is too large"))
 }

@@ -17,12 +17,13 @@
 use std::io::{self, Write};
 use std::ops::Range;
 
+use ringdove_protocol::checksum::{crc32c, crc32c_append};
+use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::rules::{Rule, holds};
+
 use super::filter::Filter;
 use super::{damaged, small_varint, token_of};
-use crate::checksum::{crc32c, crc32c_append};
-use crate::fields::{Malformed, Reader, WriteFields};
-use crate::ring::Token;
-use crate::rules::{Rule, holds};
 use crate::storage::FileName;
 use crate::storage::files::index_files::{IndexFiles, ReadableFile};
 use crate::storage::files::names::run_file;

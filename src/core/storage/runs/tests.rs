@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use proptest::prelude::*;
+use ringdove_protocol::ring::Token;
 
 use super::cursor::{Cursor, uncached};
 use super::merge::{Floors, Merge, first_to_merge};
 use super::row_key;
 use super::run::{Run, RunId, RunPlan};
-use crate::ring::Token;
 use crate::storage::MemoryDisk;
 
 type Rows = BTreeMap<Vec<u8>, Option<Vec<u8>>>;

@@ -5,10 +5,11 @@
 use std::borrow::Cow;
 use std::ops::Bound::{self, Excluded, Unbounded};
 
+use ringdove_protocol::causality::{DotSet, Entry};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+
 use super::Store;
-use crate::causality::{DotSet, Entry};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 use crate::storage::{Collection, Due, Position, ValuePointer};
 
 impl Store {

@@ -13,10 +13,11 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ringdove_protocol::rules::{Rule, holds};
+
 use super::Store;
 use super::compact::Compaction;
 use super::index_jobs::{Flush, IndexJob, IndexJobResult, Surroundings, Work};
-use crate::rules::{Rule, holds};
 use crate::storage::index::manifest::LogPlace;
 use crate::storage::recovery::index_files::without_runs;
 use crate::storage::recovery::rebuild::rebuild;

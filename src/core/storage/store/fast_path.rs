@@ -6,8 +6,9 @@
 
 use std::ops::Bound;
 
-use crate::causality::{Dot, Entry, Renewals, ValueRef, is_live, show_deadline};
-use crate::ring::{Slot, Token};
+use ringdove_protocol::causality::{Dot, Entry, Renewals, ValueRef, is_live, show_deadline};
+use ringdove_protocol::ring::{Slot, Token};
+
 use crate::storage::index::entry::IndexEntry;
 use crate::storage::index::ordered::Lookup;
 use crate::storage::log::record::{self, EntryDots};
@@ -262,9 +263,10 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::causality::{Actor, DotSet, Entry, Meta, Value};
+    use ringdove_protocol::key::Key;
+
     use super::*;
-    use crate::causality::{Actor, DotSet, Entry, Meta, Value};
-    use crate::key::Key;
     use crate::storage::{Body, MemoryDisk, Options};
 
     #[test]

@@ -6,7 +6,8 @@
 
 use std::io;
 
-use crate::rules::{Rule, holds};
+use ringdove_protocol::rules::{Rule, holds};
+
 use crate::storage::{Batch, MakeHandle, SyncHandle};
 
 /// The files that must be synced before batches up to `upto` are durable.

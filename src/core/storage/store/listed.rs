@@ -5,9 +5,10 @@
 
 use std::borrow::Cow;
 
-use crate::causality::{Dot, Entry};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
+use ringdove_protocol::causality::{Dot, Entry};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+
 use crate::storage::index::entry::IndexEntry;
 use crate::storage::index::names::NameState;
 use crate::storage::index::walk::HeldKey;

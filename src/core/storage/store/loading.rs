@@ -6,12 +6,13 @@
 
 use std::ops::{Range, RangeInclusive};
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::types::Subkey;
+
 use super::Store;
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 use crate::storage::index::stored::Span;
 use crate::storage::{DiskRead, FileName, Position, ReadTicket};
-use crate::types::Subkey;
 
 /// How many bytes of each run are read ahead for one key, and for one step of a scan.
 const KEY_BYTES: u64 = 128 << 10;

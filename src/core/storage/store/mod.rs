@@ -32,10 +32,11 @@ mod stage;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ringdove_protocol::ring::Slot;
+
 use self::compact::{Compaction, PassStart, Unreadable};
 use self::cuts::Cuts;
 use self::moved::MovedRanges;
-use crate::ring::Slot;
 use crate::storage::error::StoreError;
 use crate::storage::index::slots::Index;
 use crate::storage::log::segment::Segments;

@@ -6,12 +6,12 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::Range;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Actor, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
+use ringdove_protocol::fields::Malformed;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
 
 use super::Store;
-use crate::causality::{Actor, Dot, DotSet, Entry, Resolve, RetiredActors, Value};
-use crate::fields::Malformed;
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 use crate::storage::error::StoreError;
 use crate::storage::files::names::file_name;
 use crate::storage::log::record;

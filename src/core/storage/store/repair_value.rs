@@ -9,7 +9,8 @@
 //! in its old or its repaired state. Not here: fetching the value (`shard::repair::scrub`), and other
 //! damage to a batch, which makes recovery refuse the log (`recover`).
 
-use crate::causality::Value;
+use ringdove_protocol::causality::Value;
+
 use crate::storage::files::names::file_name;
 use crate::storage::log::record::{VALUE_CRC_BYTES, put_value};
 use crate::storage::{Batch, Store, ValuePointer};

@@ -3,10 +3,11 @@
 //! Invariant: replaying the staged record would change the index in the same way. Not here: writes
 //! on the fast path (`fast_path`), and appending the batch (`append`).
 
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+
 use super::Store;
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 use crate::storage::index::entry::IndexEntry;
 use crate::storage::log::record::EntryDots;
 use crate::storage::{Body, HintHead, HintId, RangeContext};

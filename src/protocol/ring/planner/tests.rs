@@ -6,9 +6,9 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::causality::Secret;
-use crate::histories::some_of;
 use crate::ring::{Change, ClusterId, Member, Partition, Settings, found};
-use crate::rings;
+use crate::testing::histories::some_of;
+use crate::testing::rings;
 
 fn member(number: u16, zone: usize, weight: u32) -> Member {
     let zone = if zone == 0 { String::new() } else { format!("z{zone}") };

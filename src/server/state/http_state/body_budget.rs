@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use ringdove_protocol::wire::FailureReason;
+
 use crate::http::problem::Problem;
-use crate::wire::FailureReason;
 
 /// Bodies up to this size are not counted.
 const UNCOUNTED_BODY_BYTES: usize = 16 * 1024;

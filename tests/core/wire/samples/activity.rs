@@ -1,6 +1,6 @@
 //! Samples of the questions that a node asks all members, and of the end of a lane.
 
-use ringdove::wire::*;
+use ringdove_protocol::wire::*;
 
 use super::Sample;
 use super::parts::framed;

@@ -1,8 +1,8 @@
 //! The samples of the messages about batched commands.
 
-use ringdove::causality::{Actor, Dot, DotSet};
-use ringdove::ring::{Slot, Token};
-use ringdove::wire::{
+use ringdove_protocol::causality::{Actor, Dot, DotSet};
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::wire::{
     BatchTerms, BatchedMessage, BatchedReply, Clocks, CommandBatchBuilder, Confirm, KeyAccess,
     Payload, ReplyBatchBuilder,
 };

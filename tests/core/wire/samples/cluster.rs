@@ -1,12 +1,12 @@
 //! Samples of the messages about the cluster's ring and settings.
 
-use ringdove::causality::{RetiredActors, Secret};
-use ringdove::ring::steps::SettingChange;
-use ringdove::ring::{
+use ringdove_protocol::causality::{RetiredActors, Secret};
+use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::ring::{
     BucketPolicy, ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Ring, Settings,
 };
-use ringdove::wire::control::{Ballot, ControlMessage, RingId, Vote};
-use ringdove::wire::*;
+use ringdove_protocol::wire::control::{Ballot, ControlMessage, RingId, Vote};
+use ringdove_protocol::wire::*;
 
 use super::parts::slot;
 use super::{Sample, sample};

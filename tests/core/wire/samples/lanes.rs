@@ -1,8 +1,8 @@
 //! Samples of the binary messages between members.
 
-use ringdove::causality::{Delta, DotSet, Entry, RetiredActors};
-use ringdove::ring::{Epoch, MemberNumber, Token};
-use ringdove::wire::*;
+use ringdove_protocol::causality::{Delta, DotSet, Entry, RetiredActors};
+use ringdove_protocol::ring::{Epoch, MemberNumber, Token};
+use ringdove_protocol::wire::*;
 
 use super::Sample;
 use super::parts::{

@@ -11,8 +11,8 @@ mod serial;
 mod types;
 mod watches;
 
-use ringdove::ring::{ClusterId, MemberNumber, NodeId, Token};
-use ringdove::wire::*;
+use ringdove_protocol::ring::{ClusterId, MemberNumber, NodeId, Token};
+use ringdove_protocol::wire::*;
 
 use self::cluster::{placement, vote, with_policy};
 use self::lanes::{lane_sample, relay_sample};
@@ -81,17 +81,19 @@ pub fn sample(kind: Kind) -> Sample {
         Kind::CommandBatch => batched::commands(),
         Kind::ReplyBatch => batched::replies(),
         Kind::Copy => Sample {
-            spoken: Spoken::Payload(framed(Payload::Copy(ringdove::wire::CopyMessage::Offer(
-                ringdove::wire::Offer {
+            spoken: Spoken::Payload(framed(Payload::Copy(
+                ringdove_protocol::wire::CopyMessage::Offer(ringdove_protocol::wire::Offer {
                     id: 7,
                     bytes: 70_000,
-                    content: ringdove::wire::OfferContent::Delta(vec![(5, 3)]),
-                },
-            )))),
+                    content: ringdove_protocol::wire::OfferContent::Delta(vec![(5, 3)]),
+                }),
+            ))),
             fields: Vec::new(),
         },
         Kind::Time => Sample {
-            spoken: Spoken::Payload(framed(Payload::Time(ringdove::wire::Time(1_700_000_000_000)))),
+            spoken: Spoken::Payload(framed(Payload::Time(ringdove_protocol::wire::Time(
+                1_700_000_000_000,
+            )))),
             fields: Vec::new(),
         },
         Kind::WriteBatch => write_batch(None),

@@ -1,10 +1,10 @@
 //! The keys, dots and values that the samples share, and their lengths in a frame.
 
 use bytes::Bytes;
-use ringdove::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, Renewals, Value};
-use ringdove::key::Key;
-use ringdove::ring::{Epoch, Slot, Token};
-use ringdove::wire::*;
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Meta, Renewals, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Slot, Token};
+use ringdove_protocol::wire::*;
 
 use super::Sample;
 use crate::Spoken;

@@ -1,8 +1,8 @@
 //! Samples of renewals, and of the messages that carry them.
 
-use ringdove::causality::{Delta, DotSet, Entry, Renewal, Renewals};
-use ringdove::ring::Token;
-use ringdove::wire::*;
+use ringdove_protocol::causality::{Delta, DotSet, Entry, Renewal, Renewals};
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::*;
 
 use super::parts::{KEY, SET, dot, key, message_sample, set, slot};
 use super::{Sample, sample};

@@ -1,7 +1,7 @@
 //! Samples of plain reads and writes, and of their replies.
 
 use bytes::Bytes;
-use ringdove::wire::*;
+use ringdove_protocol::wire::*;
 
 use super::Sample;
 use super::parts::{KEY, VALUE, dot, key, message_sample, value};

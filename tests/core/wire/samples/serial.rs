@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU128;
 
-use ringdove::wire::*;
+use ringdove_protocol::wire::*;
 
 use super::Sample;
 use super::parts::{dot, framed, key, value};
@@ -11,7 +11,7 @@ use crate::Spoken;
 /// The state of a string with one value.
 pub fn key_state() -> KeyState {
     let mut state = KeyState::ABSENT;
-    state.data_type = Some(ringdove::types::DataType::String);
+    state.data_type = Some(ringdove_protocol::types::DataType::String);
     state.version = Some(Version::of([dot(1, 2)]));
     state.values.push((dot(1, 2), value(b"tea")).into());
     state.context = "sealed".into();

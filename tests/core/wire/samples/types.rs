@@ -1,13 +1,13 @@
 //! Samples of the commands on counters and collections, and of the messages that go with them.
 
 use bytes::Bytes;
-use ringdove::causality::{Delta, DotSet, RetiredActors};
-use ringdove::ring::MemberNumber;
-use ringdove::types::{
+use ringdove_protocol::causality::{Delta, DotSet, RetiredActors};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::types::{
     Amount, Bound, Cell, Content, Contribution, DataType, Decimal, Range, Run, RunState, Score,
     Subkey,
 };
-use ringdove::wire::*;
+use ringdove_protocol::wire::*;
 
 use super::Sample;
 use super::parts::{ENTRY, KEY, SET, VALUE, dot, entry, framed, key, message_sample, set, value};

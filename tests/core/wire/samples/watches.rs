@@ -1,7 +1,7 @@
 //! Samples of watches and the feed of changes.
 
-use ringdove::ring::{ClusterId, MemberNumber};
-use ringdove::wire::*;
+use ringdove_protocol::ring::{ClusterId, MemberNumber};
+use ringdove_protocol::wire::*;
 
 use super::Sample;
 use super::parts::{dot, framed, key};

@@ -3,10 +3,12 @@
 
 use std::net::SocketAddr;
 
+use ringdove_protocol::testing::histories;
+
 use super::commands::{Bucket, Generator};
 use super::{Command, Raw, RealRedis, differences, inline, name_of};
+use crate::Cluster;
 use crate::redis::{Redis, encoded, turn_on_events};
-use crate::{Cluster, histories};
 
 const COMMANDS_PER_SEED: usize = 400;
 

@@ -4,10 +4,11 @@
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
+use ringdove_protocol::testing::histories;
 
 use super::{Raw, RealRedis};
 use crate::redis::{Redis, encoded};
-use crate::{Cluster, eventually, histories};
+use crate::{Cluster, eventually};
 
 /// Each function, and the kinds of its arguments.
 const CALLS: &[(&str, &str)] = &[

@@ -20,9 +20,10 @@ use std::process::{Child, Stdio};
 use std::time::Instant;
 
 use rand::RngExt;
+use ringdove_protocol::testing::histories;
 
 use super::{Redis, encoded};
-use crate::{Cluster, eventually, free_addr, histories};
+use crate::{Cluster, eventually, free_addr};
 use commands::{Bucket, Generator};
 
 /// A command's name and arguments.

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::testing::histories;
+
 use super::super::{Redis, Reply, encoded};
 use super::RealRedis;
-use crate::{Cluster, histories};
+use crate::Cluster;
 
 /// What the key is before the race.
 const STATES: [&[&str]; 9] = [

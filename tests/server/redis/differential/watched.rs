@@ -1,10 +1,12 @@
 //! A client reads a watched key while another adds something to it and removes that again. Whenever
 //! its transaction runs, what it has read must be what a real Redis shows at that moment.
 
+use ringdove_protocol::testing::histories;
+
 use super::super::transactions::in_database;
 use super::super::{Redis, Reply};
 use super::RealRedis;
-use crate::{Cluster, histories};
+use crate::Cluster;
 
 /// A key, a write to it, the write that undoes that, and the reads that can tell the difference.
 struct Scene {

@@ -1,10 +1,8 @@
 //! Which nodes are the replicas of a key: the ring with which Ringdove founds a cluster.
 
-#[path = "../../../../src/core/rings.rs"]
-mod rings;
-
-use ringdove::key::Key;
-use ringdove::ring::{Partition, Ring, Token};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Partition, Ring, Token};
+use ringdove_protocol::testing::rings;
 
 use super::key;
 

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::causality::{Actor, Dot, DotSet};
 use ringdove::key::Key;
-use ringdove::ring::{Slot, Token};
+use ringdove_protocol::causality::{Actor, Dot, DotSet};
+use ringdove_protocol::ring::{Slot, Token};
 
 /// The number of different keys. It is small, so that most of the log is soon garbage.
 const KEYS: u64 = 24;

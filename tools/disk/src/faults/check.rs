@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use ringdove::key::Key;
-use ringdove::ring::Slot;
-use ringdove::storage::{ReadResult, RealDisk, RestoreFile, Store, StoreError, ValuePointer};
+use ringdove_core::storage::{ReadResult, RealDisk, RestoreFile, Store, StoreError, ValuePointer};
+use ringdove_protocol::ring::Slot;
 
 use super::change::{At, Contents};
 use super::driver::{Driver, ID, SMALL};

@@ -7,7 +7,7 @@ use std::path::Path;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use ringdove::storage::{LogEnd, PreviousRun, RealDisk, Store, StoreError, ValuePointer};
+use ringdove_core::storage::{LogEnd, PreviousRun, RealDisk, Store, StoreError, ValuePointer};
 
 use super::Outcome;
 use super::check;

@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ringdove::storage::{Disk, DiskRead, Examine, FileName, MakeHandle, RealDisk, SyncHandle};
+use ringdove_core::storage::{Disk, DiskRead, Examine, FileName, MakeHandle, RealDisk, SyncHandle};
 
 use super::fault::{Call, Effect, Faults, die};
 

@@ -8,11 +8,11 @@ use std::path::Path;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::causality::{Delta, Dot, DotSet, Entry, Value};
-use ringdove::storage::{
+use ringdove_core::storage::{
     Body, CompactionProgress, Counters, Disk, Options, RestoreFile, SegmentJob, Store, StoreError,
     SyncJob,
 };
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Entry, Value};
 
 use super::change::{Change, Kind};
 use super::journal::Journal;

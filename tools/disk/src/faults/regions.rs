@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use clap::ValueEnum;
-use ringdove::storage::{FileName, ValuePointer};
+use ringdove_core::storage::{FileName, ValuePointer};
 
 /// The files of a directory.
 pub type Files = BTreeMap<FileName, Vec<u8>>;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ringdove::client::Client;
 use ringdove::rt::block_on;
-use ringdove::wire::{Answer, LogStats, Question};
+use ringdove_protocol::wire::{Answer, LogStats, Question};
 
 use super::node::Node;
 use super::writer::{Shared, lock};

@@ -2,10 +2,10 @@
 //!
 //! Not here: which commands are batched. `resp` decides that.
 
-use ringdove::key::Key;
-use ringdove::resp::write_command;
-use ringdove::types::{Content, DataType};
-use ringdove::wire::{
+use ringdove_core::resp::write_command;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{Content, DataType};
+use ringdove_protocol::wire::{
     Action, Basis, Command, Commands, Expiry, Increment, Level, Options, Request, Write,
 };
 

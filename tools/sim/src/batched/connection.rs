@@ -2,9 +2,9 @@
 //!
 //! Each command has a connection of its own, whose name tells the checkers who has written a value.
 
-use ringdove::resp::{Batchable, Chunks, Session, Settings, SourceReply, put_batched_delete};
-use ringdove::ring::View;
-use ringdove::wire::{
+use ringdove_core::resp::{Batchable, Chunks, Session, Settings, SourceReply, put_batched_delete};
+use ringdove_protocol::ring::View;
+use ringdove_protocol::wire::{
     BatchTerms, BatchedCommand, BatchedReply, CommandBatchBuilder, Frame, KeyAccess, Request,
     Response, encode,
 };

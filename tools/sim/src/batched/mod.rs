@@ -19,7 +19,7 @@ mod replies;
 mod runner;
 
 use bytes::BytesMut;
-use ringdove::wire::{CommandBatch, Content, Frame, Request};
+use ringdove_protocol::wire::{CommandBatch, Content, Frame, Request};
 
 pub(crate) use connection::Connection;
 pub(crate) use runner::ObservedRunner;

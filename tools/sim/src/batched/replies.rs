@@ -2,10 +2,10 @@
 //! know from requests.
 
 use bytes::Bytes;
-use ringdove::causality::{Actor, Dot, Value};
-use ringdove::resp::SourceReply;
-use ringdove::types::{Content, DataType, Score};
-use ringdove::wire::{
+use ringdove_core::resp::SourceReply;
+use ringdove_protocol::causality::{Actor, Dot, Value};
+use ringdove_protocol::types::{Content, DataType, Score};
+use ringdove_protocol::wire::{
     Command, CommandError, CommandResult, Frame, GetReply, Member, Request, Response, Results,
 };
 

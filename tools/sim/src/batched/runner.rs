@@ -4,13 +4,13 @@
 //! replies. Only the operation ID of a `SET` is replaced, because the checkers know a write by it.
 
 use bytes::Bytes;
-use ringdove::causality::{Dot, Value};
-use ringdove::fields::Reader;
-use ringdove::key::Key;
-use ringdove::resp::Runner;
-use ringdove::ring::View;
-use ringdove::types::DataType;
-use ringdove::wire::{
+use ringdove_core::resp::Runner;
+use ringdove_protocol::causality::{Dot, Value};
+use ringdove_protocol::fields::Reader;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::View;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{
     BatchedCommand, CommandError, CommandResult, CommandRunner, Commands, ConfirmedReplica, Frame,
     GetReply, Level, Outcome, PlainKey, PutReply, Request, Response, Results, Source, Write,
     encode,

@@ -17,7 +17,7 @@
 
 use std::time::Duration;
 
-use ringdove::types::DataType;
+use ringdove_protocol::types::DataType;
 
 use super::Violation;
 use crate::calls::{Call, Calls, Deed, TypedKey};

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use ringdove::causality::DotSet;
+use ringdove_protocol::causality::DotSet;
 
 use super::{Dump, Evidence, Violation};
 use crate::history::{History, OpId, Outcome, list};
@@ -93,8 +93,8 @@ pub(super) fn check(evidence: &Evidence<'_>) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use ringdove::causality::{Actor, Dot};
-    use ringdove::ring::Slot;
+    use ringdove_protocol::causality::{Actor, Dot};
+    use ringdove_protocol::ring::Slot;
 
     use super::*;
 

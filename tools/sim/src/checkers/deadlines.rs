@@ -70,7 +70,10 @@ mod tests {
         let id = case.push(Op { replicas, ..op(Kind::Renew(Some(deadline)), &[]) });
         let (dot, value) = (case.history.op(id).dots[0], case.history.op(value).dots[0]);
         // Each through another node, so that only acknowledgements order them.
-        let dot = ringdove::causality::Dot::new(ringdove::causality::Actor::new(2, dot.counter), 1);
+        let dot = ringdove_protocol::causality::Dot::new(
+            ringdove_protocol::causality::Actor::new(2, dot.counter),
+            1,
+        );
         let minted =
             Minted { dot, value, deadline: Some(deadline), at: Duration::ZERO, op: Some(id) };
         case.renewals.0.entry(0).or_default().push(minted);

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ringdove::types::DataType;
+use ringdove_protocol::types::DataType;
 
 use super::Violation;
 use crate::calls::{Call, CallId, Calls, Deed, TypedKey};

@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use ringdove::types::DataType;
+use ringdove_protocol::types::DataType;
 
 use super::Violation;
 use super::commands::Circumstances;

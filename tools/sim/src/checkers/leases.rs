@@ -8,7 +8,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use ringdove::wire::LeaseCommand;
+use ringdove_protocol::wire::LeaseCommand;
 
 use super::Violation;
 

@@ -10,8 +10,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use ringdove::key::DEFAULT_BUCKET;
-use ringdove::wire::{KeyBounds, KeyPage, KeyQuery, Level, TypedKeyPage};
+use ringdove_protocol::key::DEFAULT_BUCKET;
+use ringdove_protocol::wire::{KeyBounds, KeyPage, KeyQuery, Level, TypedKeyPage};
 
 use super::Violation;
 use super::commands::{Circumstances, check_read};

@@ -57,10 +57,10 @@ pub(super) mod tests {
     use std::collections::BTreeSet;
 
     use bytes::Bytes;
-    use ringdove::causality::{Actor, Dot, DotSet, RetiredActors};
-    use ringdove::key::Key;
-    use ringdove::ring::Token;
-    use ringdove::wire::Level;
+    use ringdove_protocol::causality::{Actor, Dot, DotSet, RetiredActors};
+    use ringdove_protocol::key::Key;
+    use ringdove_protocol::ring::Token;
+    use ringdove_protocol::wire::Level;
 
     use super::*;
     use crate::checkers::{Dump, Graph, check_all};

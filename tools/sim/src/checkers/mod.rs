@@ -56,8 +56,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use ringdove::causality::{Actor, Dot, DotSet, RetiredActors};
-use ringdove::ring::Slot;
+use ringdove_protocol::causality::{Actor, Dot, DotSet, RetiredActors};
+use ringdove_protocol::ring::Slot;
 
 pub(crate) use convergence::{difference, unequal};
 pub(crate) use graph::Graph;

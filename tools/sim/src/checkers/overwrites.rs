@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use ringdove::ring::Epoch;
+use ringdove_protocol::ring::Epoch;
 
 use super::{Evidence, Violation};
 use crate::counts::Counts;

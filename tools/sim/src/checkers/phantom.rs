@@ -3,7 +3,7 @@
 //! Checks that a value parses, that its checksum is right, and that it names its own key and a put
 //! that was invoked. Whether the value should still be present is left to other checkers.
 
-use ringdove::causality::Value;
+use ringdove_protocol::causality::Value;
 
 use super::Violation;
 use crate::history::{History, OpId};
@@ -31,7 +31,7 @@ pub(crate) fn origin_of(history: &History, key: usize, shown: &Value) -> Result<
 
 #[cfg(test)]
 mod tests {
-    use ringdove::causality::Meta;
+    use ringdove_protocol::causality::Meta;
 
     use super::*;
     use crate::checkers::lost::tests::{TestHistory, put};

@@ -15,7 +15,7 @@
 //! while replica sets change it may accept requests that it had fenced. Linearizability is not
 //! checked either: of two reads that overlap a write, the first may see it and the second not.
 
-use ringdove::wire::Source;
+use ringdove_protocol::wire::Source;
 
 use super::lost::may_be_missed;
 use super::{Evidence, SilentRestore, Violation};
@@ -94,7 +94,7 @@ fn count_by_groups(counts: &mut Counts, write: &Op, read: &Op) {
 
 #[cfg(test)]
 mod tests {
-    use ringdove::wire::Options;
+    use ringdove_protocol::wire::Options;
 
     use crate::checkers::lost::tests::{TestHistory, op, put, read};
     use crate::history::{Answered, Kind, Op};

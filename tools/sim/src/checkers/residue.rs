@@ -7,7 +7,7 @@
 //! retired.
 //!
 //! No live log record may name a deleted key, so that compaction can reclaim all its bytes
-//! ([`Store::live`](ringdove::storage::Store::live)). Compaction itself is not checked here.
+//! ([`Store::live`](ringdove_core::storage::Store::live)). Compaction itself is not checked here.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
 
 #[cfg(test)]
 mod tests {
-    use ringdove::causality::{Actor, Dot, DotSet};
+    use ringdove_protocol::causality::{Actor, Dot, DotSet};
 
     use crate::checkers::lost::tests::{TestHistory, op, put};
     use crate::history::Kind;

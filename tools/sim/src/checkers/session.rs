@@ -49,9 +49,10 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::causality::Actor;
+
     use crate::checkers::lost::tests::{TestHistory, op, put, read};
     use crate::history::{Basis, Kind, Op, OpId, Outcome};
-    use ringdove::causality::Actor;
 
     fn read_above(floor: &[OpId], shown: &[OpId]) -> Op {
         Op { basis: Basis::Context, seen: floor.to_vec(), replicas: 1, ..read(shown) }

@@ -11,10 +11,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ringdove::causality::DotSet;
-use ringdove::key::Key;
-use ringdove::types::{Content, DataType, VersionName};
-use ringdove::wire::{Level, PastPage};
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{Content, DataType, VersionName};
+use ringdove_protocol::wire::{Level, PastPage};
 
 use super::Violation;
 use super::commands::{Circumstances, TICK, check_addition};

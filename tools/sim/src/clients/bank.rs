@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringdove::key::Key;
-use ringdove::ring::{Epoch, Token};
-use ringdove::shard::Origin;
-use ringdove::types::{Content, DataType};
-use ringdove::wire::{
+use ringdove_core::shard::Origin;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::types::{Content, DataType};
+use ringdove_protocol::wire::{
     Action, Basis, Command, CommandResult, Commands, Condition, End, Expiry, FailureReason, Frame,
     Get, Increment, Level, ListCommand, Operation, Outcome, Put, Request, Response,
 };

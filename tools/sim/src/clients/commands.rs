@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringdove::ring::{Epoch, Feature};
-use ringdove::shard::Origin;
-use ringdove::types::{Content, DataType, Range};
-use ringdove::wire::{
+use ringdove_core::shard::Origin;
+use ringdove_protocol::ring::{Epoch, Feature};
+use ringdove_protocol::types::{Content, DataType, Range};
+use ringdove_protocol::wire::{
     Action, Basis, Command, Commands, Condition, Conditions, Expiry, Frame, Get, Level, Operation,
     Options, Put, Renew, Request, Version, Write,
 };

@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-use ringdove::causality::Dot;
-use ringdove::ring::{Epoch, Token};
-use ringdove::shard::Origin;
-use ringdove::wire::{
+use ringdove_core::shard::Origin;
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{
     Action, CHANGES_MAX, ChangePage, ChangeQuery, ClusterAnswer, ClusterRequest, FailureCode,
     Frame, Operation, Request, Response, Watch,
 };
@@ -243,7 +243,7 @@ fn note_page(
     }
     cluster.counts.feed_resets += u64::from(page.is_reset);
     for change in page.changes {
-        let named = ringdove::key::Key::new(&change.bucket, &change.key).ok();
+        let named = ringdove_protocol::key::Key::new(&change.bucket, &change.key).ok();
         let mut keys =
             cluster.history.keys.iter().chain(cluster.calls.keys.iter().map(|it| &it.at));
         match keys.position(|it| Some(&it.key) == named.as_ref()) {

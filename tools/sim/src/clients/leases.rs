@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
-use ringdove::ring::Epoch;
-use ringdove::shard::Origin;
-use ringdove::wire::{
+use ringdove_core::shard::Origin;
+use ringdove_protocol::ring::Epoch;
+use ringdove_protocol::wire::{
     Action, Command, CommandResult, Commands, Frame, LeaseCommand, Level, Operation, Request,
     Response,
 };

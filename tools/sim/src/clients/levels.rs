@@ -8,8 +8,8 @@
 //!
 //! Not here: whether the nodes that a response counts really had the data (`checkers::regular`).
 
-use ringdove::ring::BucketPolicy;
-use ringdove::wire::{FailureReason, GetReply, Options, PutReply, Source};
+use ringdove_protocol::ring::BucketPolicy;
+use ringdove_protocol::wire::{FailureReason, GetReply, Options, PutReply, Source};
 
 use super::Waiting;
 use crate::cluster::Cluster;

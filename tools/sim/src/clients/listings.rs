@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-use ringdove::key::DEFAULT_BUCKET;
-use ringdove::ring::{Epoch, Feature, Slot, Token};
-use ringdove::shard::{Origin, merge_pages, merge_sorted_pages};
-use ringdove::wire::{
+use ringdove_core::shard::{Origin, merge_pages, merge_sorted_pages};
+use ringdove_protocol::key::DEFAULT_BUCKET;
+use ringdove_protocol::ring::{Epoch, Feature, Slot, Token};
+use ringdove_protocol::wire::{
     ClusterAnswer, Frame, KeyBounds, KeyPage, KeyQuery, Request, Response, TypedKeyPage,
 };
 

@@ -19,10 +19,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringdove::causality::{DotSet, open_context};
-use ringdove::key::Key;
-use ringdove::ring::{Epoch, Ring};
-use ringdove::wire::{
+use ringdove_protocol::causality::{DotSet, open_context};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Ring};
+use ringdove_protocol::wire::{
     self, Action, Frame, Get, Level, Operation, Options, Put, Renew, Request, Ttl, Write,
 };
 

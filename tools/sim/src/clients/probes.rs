@@ -1,6 +1,6 @@
 //! Local quorum requests that belong to no session, and test whether a zone serves.
 
-use ringdove::wire::{self, Level, Options};
+use ringdove_protocol::wire::{self, Level, Options};
 
 use super::{Clients, Sent};
 use crate::cluster::Cluster;

@@ -8,12 +8,12 @@
 //! Not here: which operations clients choose (`clients`), and whether the results are right
 //! (`checkers`).
 
-use ringdove::key::DEFAULT_BUCKET;
-use ringdove::ring::{CLOCK_SKEW_MAX_MS, Epoch, Slot};
-use ringdove::shard::Origin;
-use ringdove::storage::{DiskCall, MemoryDisk};
-use ringdove::wire;
-use ringdove::wire::{Frame, GetReply, Level, PutReply, Response, Source};
+use ringdove_core::shard::Origin;
+use ringdove_core::storage::{DiskCall, MemoryDisk};
+use ringdove_protocol::key::DEFAULT_BUCKET;
+use ringdove_protocol::ring::{CLOCK_SKEW_MAX_MS, Epoch, Slot};
+use ringdove_protocol::wire;
+use ringdove_protocol::wire::{Frame, GetReply, Level, PutReply, Response, Source};
 
 use super::levels;
 use crate::checkers::origin_of;
@@ -190,7 +190,7 @@ impl Clients {
                 self.on_get_reply(cluster, op, &reply);
             }
             Response::Failure(failure) => {
-                use ringdove::wire::FailureCode::*;
+                use ringdove_protocol::wire::FailureCode::*;
                 levels::check_refusal(cluster, op, &failure);
                 match failure.code() {
                     DiskFull => cluster.counts.full_refusals += 1,

@@ -6,8 +6,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ringdove::types::{Content, DataType};
-use ringdove::wire::{self, CommandError, CommandResult, FailureCode, FailureReason, Response};
+use ringdove_protocol::types::{Content, DataType};
+use ringdove_protocol::wire::{
+    self, CommandError, CommandResult, FailureCode, FailureReason, Response,
+};
 
 use super::commands::Callers;
 use super::requests::may_have_corrupt_value;

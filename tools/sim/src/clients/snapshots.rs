@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringdove::ring::{CLOCK_SKEW_MAX_MS, Epoch};
-use ringdove::shard::Origin;
-use ringdove::types::DataType;
-use ringdove::wire::{
+use ringdove_core::shard::Origin;
+use ringdove_protocol::ring::{CLOCK_SKEW_MAX_MS, Epoch};
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{
     Action, Command, CommandError, CommandResult, Commands, Frame, HistoryCommand, HistoryError,
     HistoryResult, Level, Operation, PastPage, Request, Response,
 };

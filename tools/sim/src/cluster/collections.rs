@@ -4,13 +4,13 @@
 
 use std::collections::BTreeSet;
 
-use ringdove::causality::{Actor, Dot, Entry};
-use ringdove::key::Key;
-use ringdove::ring::Token;
-use ringdove::shard::Shard;
-use ringdove::storage::Position;
-use ringdove::storage::ValuePointer;
-use ringdove::types::{Section, Subkey, VersionName};
+use ringdove_core::shard::Shard;
+use ringdove_core::storage::Position;
+use ringdove_core::storage::ValuePointer;
+use ringdove_protocol::causality::{Actor, Dot, Entry};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::types::{Section, Subkey, VersionName};
 
 use crate::calls::TypedKey;
 use crate::cluster::Cluster;

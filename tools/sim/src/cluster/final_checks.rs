@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ringdove::ring::Slot;
-use ringdove::storage::StoreError;
+use ringdove_core::storage::StoreError;
+use ringdove_protocol::ring::Slot;
 
 use crate::checkers::{Dump, Evidence, Graph, Violation, check_all};
 use crate::cluster::Cluster;

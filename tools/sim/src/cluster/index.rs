@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ringdove::storage::{Options, Store};
+use ringdove_core::storage::{Options, Store};
 
 use crate::cluster::Cluster;
 

@@ -14,7 +14,7 @@
 
 use std::sync::Arc;
 
-use ringdove::ring::{Change, Epoch, Member, MemberNumber, Partition, Ring};
+use ringdove_protocol::ring::{Change, Epoch, Member, MemberNumber, Partition, Ring};
 
 use crate::cluster::Cluster;
 use crate::setup::member;

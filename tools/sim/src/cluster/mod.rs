@@ -20,8 +20,10 @@ mod sites;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringdove::ring::{MemberNumber, Ring, Slot};
-use ringdove::wire::{BatchedMessage, Content, ExchangeRole, Frame, Payload, SideEffect, encode};
+use ringdove_protocol::ring::{MemberNumber, Ring, Slot};
+use ringdove_protocol::wire::{
+    BatchedMessage, Content, ExchangeRole, Frame, Payload, SideEffect, encode,
+};
 
 use crate::batched::requests_in;
 use crate::calls::Calls;

@@ -8,9 +8,9 @@
 
 use std::collections::BTreeSet;
 
-use ringdove::causality::Dot;
-use ringdove::ring::Slot;
-use ringdove::storage::{Disk, MemoryDisk, Options, Store, StoreError, salvage};
+use ringdove_core::storage::{Disk, MemoryDisk, Options, Store, StoreError, salvage};
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::ring::Slot;
 
 use crate::checkers::SilentRestore;
 use crate::cluster::Cluster;

@@ -2,9 +2,9 @@
 //!
 //! The checker `lost` would notice only if the power failed within the next few milliseconds.
 
-use ringdove::causality::Dot;
-use ringdove::ring::Slot;
-use ringdove::storage::{HintHead, Options, Store};
+use ringdove_core::storage::{HintHead, Options, Store};
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::ring::Slot;
 
 use crate::cluster::Cluster;
 use crate::history::OpId;

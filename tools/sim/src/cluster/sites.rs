@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ringdove::ring::{Epoch, Member, MemberNumber, Ring, Slot};
-use ringdove::shard::Event;
-use ringdove::wire::{BatchedMessage, Frame, Payload, Response};
+use ringdove_core::shard::Event;
+use ringdove_protocol::ring::{Epoch, Member, MemberNumber, Ring, Slot};
+use ringdove_protocol::wire::{BatchedMessage, Frame, Payload, Response};
 
 use crate::cluster::Cluster;
 use crate::cluster::members::line;

@@ -19,16 +19,18 @@ mod world;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringdove::key::Key;
-use ringdove::ring::steps::{Limits, Newcomer, Progress, RingChange, advance, apply_changes};
-use ringdove::ring::{Member, Ring, Token};
-use ringdove::rules::Rule;
-use ringdove::shard::{Event, Origin};
-use ringdove::wire::{Basis, Frame, Get, Level, Put, Question, Request, Response};
+use ringdove_core::shard::{Event, Origin};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::steps::{
+    Limits, Newcomer, Progress, RingChange, advance, apply_changes,
+};
+use ringdove_protocol::ring::{Member, Ring, Token};
+use ringdove_protocol::rules::Rule;
+use ringdove_protocol::testing::rings::{member, ring_of};
+use ringdove_protocol::wire::{Basis, Frame, Get, Level, Put, Question, Request, Response};
 
 use self::world::{Machine, Place, World, number};
 use crate::random::SimRng;
-use crate::rings::{member, ring_of};
 use crate::{Violation, guarded};
 
 const PLANNED_TIME: Duration = Duration::from_secs(30);
@@ -239,7 +241,7 @@ impl History {
         self.world.publish(&self.ring);
     }
 
-    fn is_up(&self, member: ringdove::ring::MemberNumber) -> bool {
+    fn is_up(&self, member: ringdove_protocol::ring::MemberNumber) -> bool {
         self.world.machines[usize::from(member.0) - 1].is_up
     }
 

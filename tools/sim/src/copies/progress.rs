@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ringdove::shard::Gathered;
-use ringdove::wire::CopyProgress;
+use ringdove_core::shard::Gathered;
+use ringdove_protocol::wire::CopyProgress;
 
 use super::world::number;
 use super::{Cause, FAR, History};

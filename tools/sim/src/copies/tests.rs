@@ -1,7 +1,7 @@
 //! Some drawn histories, and fixed ones for what an operator can do to a copy.
 
-use ringdove::ring::steps::SettingChange;
-use ringdove::wire::RecoveryState;
+use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::wire::RecoveryState;
 
 use super::*;
 

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use ringdove::ring::steps::Report;
-use ringdove::ring::{Liveness, MemberNumber, Peer, Ring, View};
-use ringdove::shard::{Effect, Event, Gathered, Now, Shard, ShardConfig};
-use ringdove::storage::{MemoryDisk, Options, Store};
-use ringdove::wire::{Frame, Payload, Response, encode};
+use ringdove_core::shard::{Effect, Event, Gathered, Now, Shard, ShardConfig};
+use ringdove_core::storage::{MemoryDisk, Options, Store};
+use ringdove_protocol::ring::steps::Report;
+use ringdove_protocol::ring::{Liveness, MemberNumber, Peer, Ring, View};
+use ringdove_protocol::wire::{Frame, Payload, Response, encode};
 
 use crate::node::WALL_START_MS;
 

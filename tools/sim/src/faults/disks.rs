@@ -3,12 +3,12 @@
 //! Invariant: a full disk gets free space again by itself, and a call fails only once, so a node
 //! needs at most a restart. A flipped bit stays until its log is found to be damaged.
 //!
-//! Not here: what a power loss destroys (`ringdove::storage::MemoryDisk`), and restores and the
+//! Not here: what a power loss destroys (`ringdove_core::storage::MemoryDisk`), and restores and the
 //! repair of damaged logs (`world::node_faults`).
 
 use std::time::Duration;
 
-use ringdove::storage::{DiskCall, MemoryDisk};
+use ringdove_core::storage::{DiskCall, MemoryDisk};
 
 use crate::cluster::Cluster;
 use crate::cluster::index::is_index_file;

@@ -1,4 +1,4 @@
-//! Runs control state machines (`ringdove::control`) on a simulated network, each with a slow disk.
+//! Runs control state machines (`ringdove_core::control`) on a simulated network, each with a slow disk.
 //!
 //! Datagrams are lost, duplicated and delayed. Links are cut in one direction, or the network
 //! splits. Processes are paused, and killed while they write. The caller decides which faults
@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
-use ringdove::causality::Actor;
-use ringdove::control::{Control, ControlConfig, ControlState, Effect, Event, Outcome, Route};
-use ringdove::ring::{MemberNumber, NodeId, View};
-use ringdove::wire::control::ControlMessage;
+use ringdove_core::control::{Control, ControlConfig, ControlState, Effect, Event, Outcome, Route};
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::ring::{MemberNumber, NodeId, View};
+use ringdove_protocol::wire::control::ControlMessage;
 
 use crate::random::SimRng;
 
@@ -108,7 +108,7 @@ pub(crate) struct Node {
     /// Actor IDs that the node's shards were asked to refuse, and have not answered for yet.
     pub(crate) refused: Vec<Actor>,
     /// The checks of lanes that the machine has asked for, each with its member and its number.
-    pub(crate) checked_lanes: Vec<(MemberNumber, ringdove::wire::CheckId)>,
+    pub(crate) checked_lanes: Vec<(MemberNumber, ringdove_protocol::wire::CheckId)>,
     /// The outcomes of requests, by request number.
     pub(crate) answers: BTreeMap<u64, Outcome>,
 }

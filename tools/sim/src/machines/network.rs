@@ -5,10 +5,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ringdove::control::Control;
-use ringdove::ring::NodeId;
-use ringdove::wire::control::ControlMessage;
-use ringdove::wire::datagram::MAX_DATAGRAM;
+use ringdove_core::control::Control;
+use ringdove_protocol::ring::NodeId;
+use ringdove_protocol::wire::control::ControlMessage;
+use ringdove_protocol::wire::datagram::MAX_DATAGRAM;
 
 use super::{Item, Machines, Node, Observer};
 use crate::random::SimRng;

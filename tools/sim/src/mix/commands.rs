@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ringdove::types::DataType;
-use ringdove::wire::Level;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::Level;
 
 use super::stages::Plot;
 use super::{COPIES, Fault, Mix, Profile, Stage};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringdove::ring::{CLOCK_SKEW_MAX_MS, CoordinatorChoice};
+use ringdove_protocol::ring::{CLOCK_SKEW_MAX_MS, CoordinatorChoice};
 
 use super::commands::Variant;
 use super::{Fault, Mix, Profile};

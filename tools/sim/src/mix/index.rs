@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use ringdove::storage::{IndexOptions, Options};
+use ringdove_core::storage::{IndexOptions, Options};
 
 use super::{Fault, Mix};
 use crate::random::SimRng;

@@ -23,9 +23,9 @@ mod workload;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use ringdove::ring::{CoordinatorChoice, Feature};
-use ringdove::shard::ShardConfig;
-use ringdove::wire::Level;
+use ringdove_core::shard::ShardConfig;
+use ringdove_protocol::ring::{CoordinatorChoice, Feature};
+use ringdove_protocol::wire::Level;
 
 use self::commands::Variant;
 use self::faults::draw_faults;

@@ -3,7 +3,7 @@
 //! Invariant: all other profiles run the newest protocol, as a new cluster does. An older one is
 //! what a cluster runs during a rolling upgrade, or while an operator holds the switch.
 
-use ringdove::ring::{CoordinatorChoice, Feature, PROTOCOL_UNSWITCHED};
+use ringdove_protocol::ring::{CoordinatorChoice, Feature, PROTOCOL_UNSWITCHED};
 
 use super::{Mix, Profile};
 use crate::random::SimRng;

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use ringdove::ring::CoordinatorChoice;
-use ringdove::wire::Level;
+use ringdove_protocol::ring::CoordinatorChoice;
+use ringdove_protocol::wire::Level;
 
 use super::commands::Variant;
 use super::{COPIES, Mix, Profile};

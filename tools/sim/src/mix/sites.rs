@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringdove::ring::{BucketPolicy, COPIES_MAX, Copies};
-use ringdove::wire::Level;
+use ringdove_protocol::ring::{BucketPolicy, COPIES_MAX, Copies};
+use ringdove_protocol::wire::Level;
 
 use super::{Fault, Mix};
 use crate::random::SimRng;

@@ -8,8 +8,8 @@
 
 use std::time::Duration;
 
-use ringdove::ring::CoordinatorChoice;
-use ringdove::types::DataType;
+use ringdove_protocol::ring::CoordinatorChoice;
+use ringdove_protocol::types::DataType;
 
 use super::{CommandMix, Mix};
 use crate::random::SimRng;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringdove::ring::{CoordinatorChoice, Slot, Token};
+use ringdove_protocol::ring::{CoordinatorChoice, Slot, Token};
 
 use super::commands::FAULTS_OF;
 use super::{Mix, Profile};

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use ringdove::ring::CoordinatorChoice;
+use ringdove_protocol::ring::CoordinatorChoice;
 
 use super::{BatchMix, COPIES, Mix, Profile};
 use crate::random::SimRng;

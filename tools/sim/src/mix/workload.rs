@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringdove::wire::Level;
+use ringdove_protocol::wire::Level;
 
 use super::Profile;
 use crate::random::SimRng;

@@ -10,7 +10,7 @@
 //! at any moment.
 //!
 //! Not here: how nodes learn of the ring (`world::rings`), and how a shard handles the steps
-//! (`ringdove::shard`).
+//! (`ringdove_core::shard`).
 
 mod operator;
 mod planning;
@@ -19,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringdove::ring::steps::{Report, Stage};
-use ringdove::ring::{Change, Epoch, MemberNumber, Partition, Ring, Slot};
+use ringdove_protocol::ring::steps::{Report, Stage};
+use ringdove_protocol::ring::{Change, Epoch, MemberNumber, Partition, Ring, Slot};
 
 use crate::cluster::members::leaves;
 use crate::mix::Mix;

@@ -5,10 +5,10 @@
 //!
 //! Not here: the steps that follow (`planning`).
 
-use ringdove::causality::Actor;
-use ringdove::key::DEFAULT_BUCKET;
-use ringdove::ring::steps::{Newcomer, RingChange, SettingChange, apply_changes};
-use ringdove::ring::{COPIES_MAX, Copies, Member, MemberNumber, Ring};
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::key::DEFAULT_BUCKET;
+use ringdove_protocol::ring::steps::{Newcomer, RingChange, SettingChange, apply_changes};
+use ringdove_protocol::ring::{COPIES_MAX, Copies, Member, MemberNumber, Ring};
 
 use super::Moves;
 use super::planning::{ADMITTED, GIVEN_UP};

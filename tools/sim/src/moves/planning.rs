@@ -1,4 +1,4 @@
-//! Drives the ring as the real leader does, with `ringdove::ring::steps`.
+//! Drives the ring as the real leader does, with `ringdove_protocol::ring::steps`.
 //!
 //! The leader is the oldest member that runs and knows the newest ring. From time to time it admits
 //! nodes that are ready, accepts operators' changes, and advances partitions as members report. An
@@ -16,10 +16,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringdove::ring::steps::{
+use ringdove_protocol::ring::steps::{
     Limits, Progress, Report, RingChange, Stage, advance, apply_changes, plan_around, set_goals,
 };
-use ringdove::ring::{Epoch, MemberNumber, Ring};
+use ringdove_protocol::ring::{Epoch, MemberNumber, Ring};
 
 use crate::checkers::SilentRestore;
 use crate::cluster::Cluster;

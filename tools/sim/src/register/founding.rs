@@ -16,9 +16,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringdove::control::{ControlState, Proposal};
-use ringdove::ring::{ClusterId, Epoch, NodeId, Ring, View};
-use ringdove::wire::control::ControlMessage;
+use ringdove_core::control::{ControlState, Proposal};
+use ringdove_protocol::ring::{ClusterId, Epoch, NodeId, Ring, View};
+use ringdove_protocol::wire::control::ControlMessage;
 
 use super::Seen;
 use crate::Violation;

@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
-use ringdove::control::ControlState;
-use ringdove::control::register::{NotProposed, Output, Register, highest, successor};
-use ringdove::ring::{ClusterId, Member, MemberNumber, NodeId, Ring};
-use ringdove::rules::{Rule, holds};
-use ringdove::wire::control::ControlMessage;
+use ringdove_core::control::ControlState;
+use ringdove_core::control::register::{NotProposed, Output, Register, highest, successor};
+use ringdove_protocol::ring::{ClusterId, Member, MemberNumber, NodeId, Ring};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::control::ControlMessage;
 
 use super::messages::{MACHINES, Message, SEEDS, To, founding_ring};
 use crate::machines::new_state;

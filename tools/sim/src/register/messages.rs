@@ -3,11 +3,11 @@
 //! Invariant: all seeds compute the same founding ring from the same node IDs. Not here: when a
 //! machine says something (`machine`), and whether it arrives (`world`).
 
-use ringdove::causality::{RetiredActors, Secret};
-use ringdove::ring::{
+use ringdove_protocol::causality::{RetiredActors, Secret};
+use ringdove_protocol::ring::{
     ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Ring, Settings, Slot,
 };
-use ringdove::wire::control::ControlMessage;
+use ringdove_protocol::wire::control::ControlMessage;
 
 /// Machines in all.
 pub(super) const MACHINES: usize = 6;

@@ -3,7 +3,7 @@
 //! Six machines found a cluster and change several of its members at a time. Messages are lost,
 //! duplicated and reordered. Processes stop and return, with or without their last writes. Machines
 //! are wiped or restored from backups, and know it. Removed machines are discarded as soon as they
-//! say that they may go. The Paxos registers are the real ones ([`ringdove::control::register`]),
+//! say that they may go. The Paxos registers are the real ones ([`ringdove_core::control::register`]),
 //! while the founding is a minimal model. Every fourth history tests the real founding instead
 //! (`founding`), and every eighth a cluster of which many disks are restored at once (`restored`).
 //!
@@ -27,7 +27,7 @@ mod world;
 use std::fmt;
 use std::ops::Range;
 
-use ringdove::rules::Rule;
+use ringdove_protocol::rules::Rule;
 
 use crate::{Violation, guarded};
 
@@ -160,13 +160,13 @@ pub fn run_seeds(seeds: Range<u64>, broken: Option<Rule>) -> (Seen, Option<(u64,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::histories::count;
+    use ringdove_protocol::testing::histories;
 
     #[test]
     fn no_history_forks_or_gets_stuck() {
-        let (seen, failed) = run_seeds(count::some_of(0..300), None);
+        let (seen, failed) = run_seeds(histories::some_of(0..300), None);
         assert_eq!(failed, None);
-        assert!(!count::all() || seen.is_whole(), "vacuous: {seen}");
+        assert!(!histories::all() || seen.is_whole(), "vacuous: {seen}");
     }
 
     #[test]

@@ -21,8 +21,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringdove::control::{Ask, Control, ControlState, Event};
-use ringdove::ring::{Epoch, NodeId, Ring, View};
+use ringdove_core::control::{Ask, Control, ControlState, Event};
+use ringdove_protocol::ring::{Epoch, NodeId, Ring, View};
 
 use super::Seen;
 use super::world::quorum;

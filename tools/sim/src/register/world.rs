@@ -5,9 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringdove::control::register::Output;
-use ringdove::ring::{ClusterId, Epoch, NodeId, Ring};
-use ringdove::wire::control::{Ballot, ControlMessage, RingId};
+use ringdove_core::control::register::Output;
+use ringdove_protocol::ring::{ClusterId, Epoch, NodeId, Ring};
+use ringdove_protocol::wire::control::{Ballot, ControlMessage, RingId};
 
 use super::Seen;
 use super::machine::{Machine, plan};

@@ -10,16 +10,16 @@
 //! Invariant: an actor ID is listed only when every shard of every node has confirmed it, and the
 //! list only grows.
 //!
-//! Not here: how nodes learn of a ring (`rings`), how a shard uses the list (`ringdove::shard`),
-//! and the real leader (`ringdove::control`).
+//! Not here: how nodes learn of a ring (`rings`), how a shard uses the list (`ringdove_core::shard`),
+//! and the real leader (`ringdove_core::control`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ringdove::causality::{Actor, DotSet};
-use ringdove::ring::steps::Verdict;
-use ringdove::ring::{Epoch, MemberNumber, Ring, Slot};
-use ringdove::shard::Event;
+use ringdove_core::shard::Event;
+use ringdove_protocol::causality::{Actor, DotSet};
+use ringdove_protocol::ring::steps::Verdict;
+use ringdove_protocol::ring::{Epoch, MemberNumber, Ring, Slot};
 
 use crate::checkers::Dump;
 use crate::cluster::Cluster;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringdove::types::Subkey;
+use ringdove_protocol::types::Subkey;
 
 use crate::checkers::transactions::{Verdict, check, check_calm};
 use crate::world::World;

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use ringdove::ring::Epoch;
-use ringdove::shard::{BatchOrigin, Event, Origin};
-use ringdove::wire::{
+use ringdove_core::shard::{BatchOrigin, Event, Origin};
+use ringdove_protocol::ring::Epoch;
+use ringdove_protocol::wire::{
     BatchTerms, BatchedReply, CommandBatchBuilder, Frame, Level, Outcome, PutReply, ReplyBatch,
     Request, Response,
 };

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use ringdove::types::DataType;
+use ringdove_protocol::types::DataType;
 
 use crate::calls::{Call, Deed};
 use crate::checkers::commands::{Circumstances, check};

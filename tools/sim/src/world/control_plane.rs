@@ -9,9 +9,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringdove::control::{Activity, Control, Event, Watchdog};
-use ringdove::ring::{Ring, View};
-use ringdove::wire::LaneCheck;
+use ringdove_core::control::{Activity, Control, Event, Watchdog};
+use ringdove_protocol::ring::{Ring, View};
+use ringdove_protocol::wire::LaneCheck;
 
 use crate::cluster::Cluster;
 use crate::machines::{self, Ids, Machines, Observer};

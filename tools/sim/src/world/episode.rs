@@ -15,8 +15,8 @@
 
 use std::time::Duration;
 
-use ringdove::shard::Event;
-use ringdove::wire::gossip::MemberState;
+use ringdove_core::shard::Event;
+use ringdove_protocol::wire::gossip::MemberState;
 
 use crate::calls::{Call, Deed};
 use crate::faults::stop;

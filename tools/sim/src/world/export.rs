@@ -8,7 +8,7 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use ringdove::wire::Source;
+use ringdove_protocol::wire::Source;
 use serde_json::{Value, json};
 
 use crate::history::{Basis, Kind, Op, OpId, Outcome};

@@ -7,9 +7,9 @@
 
 use std::time::Duration;
 
-use ringdove::ring::{CLOCK_SKEW_MAX_MS, Ring};
-use ringdove::types::{Content, DataType};
-use ringdove::wire::{
+use ringdove_protocol::ring::{CLOCK_SKEW_MAX_MS, Ring};
+use ringdove_protocol::types::{Content, DataType};
+use ringdove_protocol::wire::{
     Command, CommandResult, HistoryCommand, HistoryResult, Response, RevertOutcome,
 };
 

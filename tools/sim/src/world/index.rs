@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use ringdove::storage::{FileName, IndexFiles, IndexJob, MemoryDisk};
+use ringdove_core::storage::{FileName, IndexFiles, IndexJob, MemoryDisk};
 
 use crate::cluster::index::is_index_file;
 use crate::event_queue::SimEvent;

@@ -3,8 +3,8 @@
 //!
 //! Not here: the promises of each page (`checkers::listings`).
 
-use ringdove::shard::Origin;
-use ringdove::wire::{Frame, Response};
+use ringdove_core::shard::Origin;
+use ringdove_protocol::wire::{Frame, Response};
 
 use crate::calls::Call;
 use crate::clients::listings::PATIENCE;

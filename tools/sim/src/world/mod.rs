@@ -33,10 +33,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringdove::ring::MemberNumber;
-use ringdove::ring::steps::Stage;
-use ringdove::shard::{Effect, Event, FeedPart, Origin};
-use ringdove::wire::{Frame, LaneCheck, Payload, Response};
+use ringdove_core::shard::{Effect, Event, FeedPart, Origin};
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::ring::steps::Stage;
+use ringdove_protocol::wire::{Frame, LaneCheck, Payload, Response};
 
 use crate::Options;
 use crate::calls::Calls;
@@ -328,7 +328,7 @@ impl World {
             .line(self.cluster.now, || format!("n{} → n{} {}", from + 1, to + 1, brief(&frame)));
         match LaneCheck::answered_by(&frame) {
             Some(serial) => {
-                self.tell_control(to, ringdove::control::Event::LaneChecked(sender, serial))
+                self.tell_control(to, ringdove_core::control::Event::LaneChecked(sender, serial))
             }
             None => self.step(to, usize::from(shard), Event::Peer(sender, frame)),
         }

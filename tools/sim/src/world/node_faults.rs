@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use ringdove::storage::DiskCall;
+use ringdove_core::storage::DiskCall;
 
 use crate::event_queue::SimEvent;
 use crate::faults::isolate;

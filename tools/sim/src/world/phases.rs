@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use crate::mix::Mix;
 
-use ringdove::ring::Feature;
-use ringdove::storage::{DiskCall, MemoryDisk};
+use ringdove_core::storage::{DiskCall, MemoryDisk};
+use ringdove_protocol::ring::Feature;
 
 use crate::Options;
 use crate::checkers::{Violation, difference, unequal};

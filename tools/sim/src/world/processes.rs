@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use ringdove::shard::Event;
-use ringdove::storage::{DiskCall, MemoryDisk, NonceChoice, SegmentJob, StoreError, SyncJob};
+use ringdove_core::shard::Event;
+use ringdove_core::storage::{DiskCall, MemoryDisk, NonceChoice, SegmentJob, StoreError, SyncJob};
 
 use crate::event_queue::SimEvent;
 use crate::node::Start;

@@ -8,8 +8,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringdove::ring::steps::{Report, record_restores, replica_sets_follow};
-use ringdove::ring::{Epoch, Member, Partition, Ring, Slot};
+use ringdove_protocol::ring::steps::{Report, record_restores, replica_sets_follow};
+use ringdove_protocol::ring::{Epoch, Member, Partition, Ring, Slot};
 
 use crate::cluster::Cluster;
 use crate::cluster::members::line;

@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use ringdove::ring::{MemberNumber, Slot};
+use ringdove_protocol::ring::{MemberNumber, Slot};
 
 use crate::faults::zones::cut_zone;
 use crate::history::Outcome;

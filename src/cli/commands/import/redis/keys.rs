@@ -11,16 +11,16 @@ use std::io;
 
 use async_channel::{Receiver, Sender};
 use bytes::Bytes;
+use ringdove_core::resp::SourceReply;
+use ringdove_protocol::key::{Key, VALUE_BYTES_MAX, is_serial_bucket};
+use ringdove_protocol::types::{Content, DataType, MEMBER_BYTES_MAX, Score};
+use ringdove_protocol::wire::Member;
 
 use super::paging::{ASKED_BYTES_MAX, PageMeasurer, Paging};
 use super::server::{Server, Words};
 use crate::cli::args::expiry::now_ms;
 use crate::cli::bulk::{InFlightBudget, Permit};
 use crate::cli::words::size;
-use crate::key::{Key, VALUE_BYTES_MAX, is_serial_bucket};
-use crate::resp::SourceReply;
-use crate::types::{Content, DataType, MEMBER_BYTES_MAX, Score};
-use crate::wire::Member;
 
 const SCAN_COUNT: u64 = 500;
 /// The most members that the server looks at to tell the size of a collection. It serves nobody meanwhile.

@@ -19,6 +19,12 @@ use std::time::Instant;
 
 use async_channel::{Receiver, Sender};
 use indicatif::{ProgressBar, ProgressStyle};
+use ringdove_client::RequestError;
+use ringdove_core::resp::RedisAddress;
+use ringdove_io::rt;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::RedisSettings;
+use ringdove_protocol::wire::KeyBounds;
 
 use self::keys::Found;
 use self::report::{KeyOutcome, Mode, Report};
@@ -31,12 +37,6 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::requests::key_pages::{KeyPages, KeyRange, PAGE_KEYS};
-use crate::client::RequestError;
-use crate::key::Key;
-use crate::resp::RedisAddress;
-use crate::ring::RedisSettings;
-use crate::rt;
-use crate::wire::KeyBounds;
 
 /// The variable in which redis-cli takes a password, too.
 const PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";

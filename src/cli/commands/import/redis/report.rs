@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_core::resp::{Support, support};
 use serde::Serialize;
 
 use super::target::Outcome;
@@ -10,7 +11,6 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::{JsonBytes, json_line, key_text};
 use crate::cli::words::{count, grouped, size};
-use crate::resp::{Support, support};
 
 /// Redis runs these for its replicas and its cluster, so they say nothing about an application.
 const INTERNAL: [&str; 5] = ["PSYNC", "SYNC", "REPLCONF", "REPLICAOF", "RESTORE-ASKING"];

@@ -10,11 +10,10 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::dial::{DialDeadline, DialStep};
-use crate::resp::{RedisAddress, SourceReply, write_command};
-use crate::rt;
-use crate::security::{BlockingStream, connect_to_foreign_server};
+use ringdove_core::resp::{RedisAddress, SourceReply, write_command};
+use ringdove_io::dial::{DialDeadline, DialStep};
+use ringdove_io::rt;
+use ringdove_io::security::{BlockingStream, connect_to_foreign_server};
 
 /// How long connecting may take without `--timeout`.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use ringdove_core::resp::{RedisAddress, SourceReply};
+
 use super::server::{Location, Server, info_fields};
-use crate::resp::{RedisAddress, SourceReply};
 
 /// What `INFO keyspace` says of a database.
 #[derive(Debug, Clone, Copy, Default)]

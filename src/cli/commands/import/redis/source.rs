@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
+use ringdove_core::resp::{RedisAddress, SourceReply};
+use ringdove_protocol::ring::RedisSettings;
+
 use super::keys::{Found, KeyReader};
 use super::paging::PageMeasurer;
 use super::server::{Location, Server, is_wrong_name};
@@ -12,8 +15,6 @@ use crate::cli::bulk::InFlightBudget;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::words::list;
-use crate::resp::{RedisAddress, SourceReply};
-use crate::ring::RedisSettings;
 
 /// A standalone server, or the primaries of a cluster.
 pub(super) struct Source {

@@ -5,20 +5,21 @@
 
 use std::time::Duration;
 
+use ringdove_client::{RequestError, Terms};
+use ringdove_core::resp::stored_bytes;
+use ringdove_io::rt;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{
+    Command, CommandResult, Conditions, Consistency, Description, End, Expiry, FailureReason,
+    ListCommand, Member,
+};
+
 use super::keys::{Header, Kind, Page, SourceKey};
 use crate::cli::args::expiry::{self, is_same_deadline};
 use crate::cli::connection::Client;
 use crate::cli::typed::lines::parts;
 use crate::cli::typed::{run, unfitting};
 use crate::cli::words::time;
-use crate::client::{RequestError, Terms};
-use crate::resp::stored_bytes;
-use crate::rt;
-use crate::types::DataType;
-use crate::wire::{
-    Command, CommandResult, Conditions, Consistency, Description, End, Expiry, FailureReason,
-    ListCommand, Member,
-};
 
 /// The number of attempts at a request that may succeed later, and the first pause between them.
 const ATTEMPTS_MAX: u32 = 8;

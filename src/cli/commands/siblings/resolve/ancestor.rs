@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::wire::{Explanation, ValueInfo};
+use ringdove_protocol::wire::{Explanation, ValueInfo};
 
 /// The result of the search.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,9 +61,10 @@ pub(super) fn ancestor(explanation: &Explanation, siblings: &[String]) -> Ancest
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::ring::MemberNumber;
+    use ringdove_protocol::wire::{HintInfo, ReplicaInfo};
+
     use super::*;
-    use crate::ring::MemberNumber;
-    use crate::wire::{HintInfo, ReplicaInfo};
 
     fn value(dot: &str, saw: &[&str]) -> ValueInfo {
         ValueInfo {

@@ -6,6 +6,10 @@
 use std::path::PathBuf;
 
 use bytes::Bytes;
+use ringdove_io::text::{self, NotText};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::Consistency;
 
 use super::blocks::{Blocks, Edited, Side};
 use super::editor::{Draft, editor};
@@ -19,10 +23,6 @@ use crate::cli::render::{self, LiveValue, NumberedValues, key_command};
 use crate::cli::requests::reads::read_omitted;
 use crate::cli::requests::writes::check_value;
 use crate::cli::words;
-use crate::key::Key;
-use crate::shell;
-use crate::text::{self, NotText};
-use crate::wire::Consistency;
 
 /// The source of the edited text.
 pub(super) enum Edits {

@@ -9,8 +9,9 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 
+use ringdove_protocol::key::Key;
+
 use crate::cli::error::CliError;
-use crate::key::Key;
 
 /// The editor in `$VISUAL` or `$EDITOR`.
 pub(super) fn editor() -> Result<String, CliError> {

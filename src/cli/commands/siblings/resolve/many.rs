@@ -4,6 +4,9 @@
 
 use std::sync::Arc;
 
+use ringdove_client::{GetResponse, RequestError};
+use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
+use ringdove_protocol::wire::{KeyBounds, Level};
 use serde::Serialize;
 
 use super::merging::{by_history, reason};
@@ -22,10 +25,7 @@ use crate::cli::requests::each_key::{
 use crate::cli::requests::key_pages::{KeyPages, KeyRange};
 use crate::cli::requests::reads::read_omitted;
 use crate::cli::words::{count, grouped};
-use crate::client::{GetResponse, RequestError};
-use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::merge::union_of;
-use crate::wire::{KeyBounds, Level};
 
 /// How many keys are resolved at once. Each may have many large values.
 const IN_FLIGHT: u16 = 32;

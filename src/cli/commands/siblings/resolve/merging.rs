@@ -1,6 +1,10 @@
 //! Automatic merges: the request for the ancestors, and the errors.
 
 use bytes::Bytes;
+use ringdove_client::{GetResponse, RequestError};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::{HistoryError, Level};
 
 use crate::cli::args::{MergeKind, ResolveArgs};
 use crate::cli::connection::Client;
@@ -10,11 +14,7 @@ use crate::cli::render::key_command;
 use crate::cli::requests::past::{history_error, is_of};
 use crate::cli::typed::is_unsupported;
 use crate::cli::words::count;
-use crate::client::{GetResponse, RequestError};
-use crate::key::Key;
 use crate::merge::{Conflict, Lists, MergeError, merge_by_history};
-use crate::shell;
-use crate::wire::{HistoryError, Level};
 
 /// The most conflicts that are reported one by one.
 const CONFLICTS_REPORTED_MAX: usize = 20;

@@ -18,6 +18,11 @@ mod ttl;
 use std::path::Path;
 
 use bytes::Bytes;
+use ringdove_client::{GetResponse, PutRequest, PutResponse, RequestError};
+use ringdove_io::text;
+use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::{Answer, Conditions, Consistency, Explanation, Question};
 
 use self::ancestor::{Ancestor, ancestor};
 use self::editing::{Edits, edited, editor_for, kept_in, values_after_edit};
@@ -36,12 +41,7 @@ use crate::cli::requests::reads::{is_counter, not_found, note_omitted, note_shor
 use crate::cli::requests::writes::{report, value_of};
 use crate::cli::typed::is_unsupported;
 use crate::cli::words::{self, count};
-use crate::client::{GetResponse, PutRequest, PutResponse, RequestError};
-use crate::key::{Key, VALUE_BYTES_MAX};
 use crate::merge::{merge_with, union_of};
-use crate::shell;
-use crate::text;
-use crate::wire::{Answer, Conditions, Consistency, Explanation, Question};
 
 /// The word for the value that was written last.
 const LATEST: &str = "latest";

@@ -1,8 +1,9 @@
 //! Which datagrams a node trusts, and how much work it does for other members.
 
+use ringdove_protocol::wire::gossip::IndirectProbe;
+
 use super::world::World;
 use super::*;
-use crate::wire::gossip::IndirectProbe;
 
 /// A new address in a hello is trusted only with a new boot counter, because any node that knows
 /// the member's ID could claim it.
@@ -56,7 +57,9 @@ fn is_up_after(state: MemberState, by_zone: bool, accuser: u16, seconds: f64) ->
     let mut world = World::new(4, &["a", "a", "a", "b"]);
     if by_zone {
         let mut ring = Ring::clone(&world.members.ring);
-        ring.set_copies(&crate::ring::Copies::from_words(&["a=2", "b=1"]).expect("copies"));
+        ring.set_copies(
+            &ringdove_protocol::ring::Copies::from_words(&["a=2", "b=1"]).expect("copies"),
+        );
         world.members.adopt(Arc::new(ring), world.now);
     }
     world.run(3.0, |_| false);

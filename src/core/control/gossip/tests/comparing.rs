@@ -1,8 +1,9 @@
 //! Reconciliation of the membership state: with which members it starts, and how much is sent.
 
+use ringdove_protocol::wire::gossip::{BUCKETS, BucketHashes, Digest, Digests, FactVersion, Pull};
+
 use super::world::World;
 use super::*;
-use crate::wire::gossip::{BUCKETS, BucketHashes, Digest, Digests, FactVersion, Pull};
 
 /// The members with which a comparison has begun.
 fn compared(world: &World) -> Vec<u16> {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::wire::gossip::{IndirectProbe, MemberState};
+
 use super::world::World;
 use super::*;
-use crate::wire::gossip::{IndirectProbe, MemberState};
 
 const ELEVEN: [&str; 11] = ["a", "a", "a", "a", "a", "a", "b", "b", "b", "a", "a"];
 

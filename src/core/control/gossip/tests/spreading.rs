@@ -1,8 +1,9 @@
 //! Which rumours a node gossips, to which members, and for how long.
 
+use ringdove_protocol::wire::gossip::Heartbeat;
+
 use super::world::World;
 use super::*;
-use crate::wire::gossip::Heartbeat;
 
 /// The updates about members in a datagram.
 fn news(said: &Datagram) -> &[News] {

@@ -1,7 +1,10 @@
 //! A test world of one real node, among members that the test simulates.
 
+use ringdove_protocol::wire::gossip::{
+    ContactInfo, FactVersion, Gossip, IndirectProbe, MemberState,
+};
+
 use super::*;
-use crate::wire::gossip::{ContactInfo, FactVersion, Gossip, IndirectProbe, MemberState};
 
 /// The node under test, number 1 in zone "a", and members that answer unless a test says otherwise.
 pub struct World {

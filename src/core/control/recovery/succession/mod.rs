@@ -31,6 +31,11 @@ mod operator;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ringdove_protocol::ring::{Epoch, NodeId, Ring, View};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::control::{Ballot, ControlMessage, RingId, Vote};
+use ringdove_protocol::wire::datagram::{FounderInfo, FoundingStage, Hello, MAX_IDS, NodeHistory};
+
 use super::predecessor::{Clearance, PredecessorCheck};
 use super::recent_nodes::{RecentNode, RecentNodes, Successors, ring_order};
 use crate::control::core::{Core, Phase};
@@ -39,10 +44,6 @@ use crate::control::founding::{Founding, Pending};
 use crate::control::leader::leadership::Leadership;
 use crate::control::problems::Problem;
 use crate::control::register::{Founders, Output, Register, quorum, refound};
-use crate::ring::{Epoch, NodeId, Ring, View};
-use crate::rules::{Rule, holds};
-use crate::wire::control::{Ballot, ControlMessage, RingId, Vote};
-use crate::wire::datagram::{FounderInfo, FoundingStage, Hello, MAX_IDS, NodeHistory};
 
 /// How often a node checks whether there is something to do.
 const TICK_INTERVAL: Duration = Duration::from_millis(200);

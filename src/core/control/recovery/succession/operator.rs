@@ -5,6 +5,11 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use ringdove_protocol::ring::{Epoch, Member, NodeId, Ring};
+use ringdove_protocol::shell;
+use ringdove_protocol::wire::datagram::FounderInfo;
+use ringdove_protocol::wire::{FailureReason, RingRequest};
+
 use super::Succession;
 use crate::control::core::Core;
 use crate::control::leader::leadership::Leadership;
@@ -12,10 +17,6 @@ use crate::control::recovery::recent_nodes::{Mixture, RecentNode, Successors, ri
 use crate::control::register::quorum;
 use crate::control::ring_analysis::member_names;
 use crate::control::ring_analysis::shares::percent;
-use crate::ring::{Epoch, Member, NodeId, Ring};
-use crate::shell;
-use crate::wire::datagram::FounderInfo;
-use crate::wire::{FailureReason, RingRequest};
 
 impl Succession {
     /// Handles `force-epoch`: an operator names the members that are left, and says that the others

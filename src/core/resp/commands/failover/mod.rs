@@ -9,10 +9,11 @@ pub(super) mod sentinel;
 #[cfg(test)]
 mod tests;
 
+use ringdove_protocol::wire::{Denial, FailureReason, Response};
+
 use crate::resp::discovery::topology::{Service, Topology};
 use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, refusal};
-use crate::wire::{Denial, FailureReason, Response};
 
 /// Refuses a client whose token has expired since it logged in.
 fn check_token(settings: &Settings) -> Result<(), Reply> {

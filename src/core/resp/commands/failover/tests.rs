@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use ringdove_protocol::causality::Secret;
+use ringdove_protocol::ring::{self, ClusterId, Member, MemberNumber, Ring, Roster, RosterEntry};
+use ringdove_protocol::testing::rings::member;
+
 use super::*;
-use crate::causality::Secret;
 use crate::resp::parse::{Parsed, Parser};
 use crate::resp::{Chunks, Login, Session, Switches};
-use crate::ring::{self, ClusterId, Member, MemberNumber, Ring, Roster, RosterEntry};
-use crate::rings::member;
 
 /// A ring whose members 1, 2 and so on are in the zones with these letters.
 fn ring(zones: &str, copies: u8) -> Ring {

@@ -3,6 +3,8 @@
 //! Invariant: each command is a serial operation of its own, also in a transaction, and scripts
 //! cannot call it. Two acquisitions in one operation would get the same fencing number.
 
+use ringdove_protocol::wire::{Command, CommandResult, LeaseCommand, LeaseInfo, NAME_BYTES_MAX};
+
 use crate::resp::commands::times::signed;
 use crate::resp::parse::Arguments;
 use crate::resp::plan::fetch;
@@ -10,7 +12,6 @@ use crate::resp::reply::Reply;
 use crate::resp::step::{
     EXCERPT_BYTES, Settings, Step, StepResult, excerpt, number, text, wrong_arity,
 };
-use crate::wire::{Command, CommandResult, LeaseCommand, LeaseInfo, NAME_BYTES_MAX};
 
 /// `RD.LEASE ACQUIRE key ttl-ms [holder] | RENEW key fence ttl-ms | RELEASE key fence |
 /// INSPECT key`

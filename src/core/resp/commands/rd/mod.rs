@@ -6,17 +6,19 @@ pub mod watch;
 
 use bytes::Bytes;
 use data_encoding::BASE64URL_NOPAD;
+use ringdove_protocol::causality::{Dot, Value};
+use ringdove_protocol::wire::{
+    Answer, Basis, GetReply, Level, PutReply, Question, Request, Response,
+};
 
 use super::expire::with_expiry;
 use super::times::{Expiry, ExpiryOption, signed};
-use crate::causality::{Dot, Value};
 use crate::resp::parse::Arguments;
 use crate::resp::plan::confirm_if_watched;
 use crate::resp::reply::Reply;
 use crate::resp::step::{
     Options, Settings, Step, StepResult, number, read, refusal, syntax, text, written,
 };
-use crate::wire::{Answer, Basis, GetReply, Level, PutReply, Question, Request, Response};
 
 /// `RD.GET key [LEVEL level] [LOCAL] [AVAILABLE]`: all values, and the context with which a write
 /// replaces exactly these.
@@ -215,7 +217,7 @@ pub fn bucket(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     if let Some(name) = arguments.get(1) {
         let name = text(name)?;
         // Any key will do, because only the bucket's name is being validated.
-        crate::key::Key::new(name, b"k").map_err(Reply::error)?;
+        ringdove_protocol::key::Key::new(name, b"k").map_err(Reply::error)?;
         (settings.bucket, settings.database) = (name.to_owned(), 0);
         settings.is_bucket_named = true;
     }

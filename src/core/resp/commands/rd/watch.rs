@@ -4,14 +4,14 @@
 //! `WATCH`, which guards a transaction (`transaction`).
 
 use data_encoding::BASE64URL_NOPAD;
+use ringdove_protocol::types::DataType;
+use ringdove_protocol::wire::{Action, Request, Response, WAIT_MS_MAX, Watch, Watched};
 
 use super::{marked, value_shown};
 use crate::resp::parse::Arguments;
 use crate::resp::plan::confirm_if_watched;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Options, Settings, Step, StepResult, number, refusal, syntax, text};
-use crate::types::DataType;
-use crate::wire::{Action, Request, Response, WAIT_MS_MAX, Watch, Watched};
 
 /// `RD.WATCH key [AFTER version] [FLOOR floor] [WAIT milliseconds]`
 pub fn watch(settings: &mut Settings, arguments: &Arguments) -> StepResult {

@@ -2,15 +2,16 @@
 //!
 //! Invariant: nothing here changes the store, and a request is in a decision whole or not at all.
 
-use crate::causality::{Actor, Delta, Value};
+use ringdove_protocol::causality::{Actor, Delta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::types::EXPIRY_WRITER;
+use ringdove_protocol::wire::{Command, Commands, FailureReason, Level, literal};
+
 use crate::expiry::background::removal_time;
-use crate::key::Key;
-use crate::ring::Token;
 use crate::shard::commands::Coordinator;
 use crate::shard::commands::group::{Group, Job};
 use crate::shard::execution::{Draft, Execution, Stop};
-use crate::types::EXPIRY_WRITER;
-use crate::wire::{Command, Commands, FailureReason, Level, literal};
 
 /// The failure of a request that has not been in a decision before its deadline.
 pub(super) const NO_TURN: FailureReason = FailureReason::SerialNotDecided;

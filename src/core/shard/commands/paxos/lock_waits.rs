@@ -9,9 +9,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use ringdove_protocol::wire::{CommitStep, FailureReason};
+
 use crate::shard::commands::Coordinator;
 use crate::shard::commands::group::{Group, Job, Stage};
-use crate::wire::{CommitStep, FailureReason};
 
 /// The interval at which waiting requests run again, unless a turn of their slot comes sooner.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);

@@ -6,17 +6,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::causality::{Actor, Delta, Dot, DotSet, Meta, Value};
-use crate::key::Key;
-use crate::ring::Slot;
-use crate::rules::{Rule, holds};
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Meta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::Subkey;
+use ringdove_protocol::wire::{FailureReason, Level, Mark, Options, WriteBatch, literal};
+
 use crate::shard::commands::{Coordinator, State};
 use crate::shard::core::Core;
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
-use crate::types::Subkey;
-use crate::wire::{FailureReason, Level, Mark, Options, WriteBatch, literal};
 
 /// Marks that have not changed for this long have been left by their coordinator.
 const LEFT_AFTER: Duration = Duration::from_secs(2);

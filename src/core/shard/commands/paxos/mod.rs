@@ -4,7 +4,7 @@
 //! the deltas that some commands make. The agreement is Disk Paxos, and its only tool is the
 //! *round*: a strict quorum write that each replica acknowledges with its clock. If one has more
 //! than the coordinator, the coordinator catches up with it, and has then read a majority. Replicas
-//! keep no other state for it than ordinary values ([`Mark`](crate::wire::Mark)s) and the number of
+//! keep no other state for it than ordinary values ([`Mark`](ringdove_protocol::wire::Mark)s) and the number of
 //! the last turn in the slot's clock.
 //!
 //! In the words of Gafni and Lamport, "Disk Paxos" (2003): a turn is an instance, a claim is phase
@@ -28,7 +28,7 @@
 //! So either the higher claim beats the lower proposal, or it finds and adopts it.
 //!
 //! The dots of a decision belong to a second actor ID of the node that has judged
-//! ([`Actor::serial`](crate::causality::Actor::serial)), and follow those that the slot's clock has
+//! ([`Actor::serial`](ringdove_protocol::causality::Actor::serial)), and follow those that the slot's clock has
 //! of it. So a commit can be repeated by anyone, and a proposal that loses leaves no gap. If a
 //! majority loses its data and a turn is decided twice, the two decisions are merely concurrent.
 //!
@@ -42,13 +42,14 @@ mod rounds;
 
 use std::time::Duration;
 
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::wire::{Level, Options};
+
 use super::group::{Group, Job, Stage};
 use super::survey::GROUP_MAX;
-use crate::ring::{Slot, Token};
 use crate::shard::commands::Coordinator;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::typed::{Terms, TypedRequest};
-use crate::wire::{Level, Options};
 
 /// How many groups at the end of a queue are searched for one that a request can join.
 const GROUPS_SEARCHED: usize = 8;

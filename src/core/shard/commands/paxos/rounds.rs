@@ -6,12 +6,15 @@
 use std::time::Duration;
 
 use rand::RngExt;
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Resolve, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    Ballot, Command, FailureReason, Level, Mark, Options, StoreReason, WriteBatch, literal,
+};
 
 use super::judge::{NO_TURN, requeue};
-use crate::causality::{Actor, Delta, Dot, DotSet, Resolve, Value};
-use crate::key::Key;
-use crate::ring::{MemberNumber, Token};
-use crate::rules::{Rule, holds};
 use crate::shard::commands::Coordinator;
 use crate::shard::commands::group::{Group, Job, Stage};
 use crate::shard::commands::run::STEP_PAUSE;
@@ -20,9 +23,6 @@ use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::in_flight::typed::{Survey, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{
-    Ballot, Command, FailureReason, Level, Mark, Options, StoreReason, WriteBatch, literal,
-};
 
 /// The least time that a coordinator gives a rival to finish its turn.
 const PATIENCE_MIN: Duration = Duration::from_millis(25);

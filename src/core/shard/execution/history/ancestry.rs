@@ -1,11 +1,12 @@
 //! The common ancestors of a key's siblings: what the versions leave that their writers had seen.
 
+use ringdove_protocol::causality::{Dot, Renewals, Value, as_shown};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{Subject, VersionName};
+use ringdove_protocol::wire::{Ancestry, HistoryError, ShownValue, literal};
+
 use super::join::{Join, Row};
-use crate::causality::{Dot, Renewals, Value, as_shown};
-use crate::key::Key;
 use crate::shard::execution::{Execution, Stop};
-use crate::types::{Subject, VersionName};
-use crate::wire::{Ancestry, HistoryError, ShownValue, literal};
 
 /// Values with their dots.
 type Values = Vec<(Dot, Value)>;

@@ -4,15 +4,15 @@
 //! that a newer one covers has nothing to add, and is not read from the disk.
 
 use bytes::Bytes;
+use ringdove_protocol::causality::{Dot, DotSet, Entry, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Retention;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{Subject, VersionName};
+use ringdove_protocol::wire::HistoryError;
 
-use crate::causality::{Dot, DotSet, Entry, Value};
-use crate::key::Key;
-use crate::ring::Retention;
-use crate::rules::{Rule, holds};
 use crate::shard::execution::{Execution, Stop};
 use crate::storage::ValuePointer;
-use crate::types::{Subject, VersionName};
-use crate::wire::HistoryError;
 
 /// The most rows that are taken from the index at a time.
 const ROWS_MAX: usize = 256;

@@ -5,14 +5,17 @@
 
 use std::collections::BTreeMap;
 
-use super::join::Row;
-use crate::causality::{Dot, Value};
-use crate::key::Key;
-use crate::shard::execution::{Execution, Stop};
-use crate::types::{Cell, Content, DataType, Part, Run, Subkey, VersionName, renewal_in_version};
-use crate::wire::{
+use ringdove_protocol::causality::{Dot, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{
+    Cell, Content, DataType, Part, Run, Subkey, VersionName, renewal_in_version,
+};
+use ringdove_protocol::wire::{
     HISTORY_ITEM_OVERHEAD, KeyVersion, VersionPage, VersionPlace, WriteKind, literal,
 };
+
+use super::join::Row;
+use crate::shard::execution::{Execution, Stop};
 
 /// The most versions of a page.
 const VERSIONS_MAX: u32 = 1_000;

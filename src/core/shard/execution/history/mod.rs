@@ -14,13 +14,14 @@ mod past;
 mod revert;
 mod sweep;
 
-use super::{Execution, Stop};
-use crate::ring::CLOCK_SKEW_MAX_MS;
-use crate::rules::{Rule, holds};
-use crate::wire::{
+use ringdove_protocol::ring::CLOCK_SKEW_MAX_MS;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
     CommandError, CommandResult, HistoryCommand, HistoryError, HistoryResult, RevertOutcome,
     literal,
 };
+
+use super::{Execution, Stop};
 
 /// How far a command has got.
 #[derive(Debug, Clone)]

@@ -4,16 +4,16 @@
 //! when the walk comes to the cells, whose TTLs depend on them.
 
 use bytes::Bytes;
-
-use super::join::{Join, Row};
-use crate::causality::{Dot, Entry, Renewals, RetiredActors, Value, as_shown};
-use crate::key::Key;
-use crate::shard::execution::{Execution, Stop};
-use crate::types::{
+use ringdove_protocol::causality::{Dot, Entry, Renewals, RetiredActors, Value, as_shown};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{
     Cell, Content, DataType, EXPIRY_WRITER, Part, REPAIR_WRITER, Run, Subject, Subkey, TtlRecord,
     TtlRecords, renewal_in_version,
 };
-use crate::wire::{HISTORY_ITEM_OVERHEAD, PastPage, ShownValue, literal};
+use ringdove_protocol::wire::{HISTORY_ITEM_OVERHEAD, PastPage, ShownValue, literal};
+
+use super::join::{Join, Row};
+use crate::shard::execution::{Execution, Stop};
 
 /// What a member or the string shows.
 #[derive(Debug, Clone, Default)]

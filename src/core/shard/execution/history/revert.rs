@@ -12,14 +12,17 @@
 
 use std::collections::VecDeque;
 
+use ringdove_protocol::causality::{Dot, Meta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{Amount, DataType, Precedence, Subkey, TtlRecords, encode_member};
+use ringdove_protocol::wire::{
+    CommandError, HistoryError, RevertOutcome, Reverted, StoredLease, literal,
+};
+
 use super::ancestry::{Tracing, sort_by_time};
 use super::past::{Header, PastCell, Shown, Walk};
-use crate::causality::{Dot, Meta, Value};
-use crate::key::Key;
-use crate::rules::{Rule, holds};
 use crate::shard::execution::{Execution, Stop};
-use crate::types::{Amount, DataType, Precedence, Subkey, TtlRecords, encode_member};
-use crate::wire::{CommandError, HistoryError, RevertOutcome, Reverted, StoredLease, literal};
 
 /// A revert in progress.
 #[derive(Debug, Clone)]

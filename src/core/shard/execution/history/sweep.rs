@@ -13,14 +13,17 @@
 //! confirmed the local clock from before the sweep. So versions that this sweep deletes still count as
 //! left, and their marker waits for the next.
 
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Meta, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::CLOCK_SKEW_MAX_MS;
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::{
+    Authorship, Part, REPAIR_WRITER, Subject, Subkey, VersionName, versions_of,
+};
+use ringdove_protocol::wire::Level;
+
 use super::join::{ReadVersions, Row};
-use crate::causality::{Actor, Delta, Dot, DotSet, Meta, Value};
-use crate::key::Key;
-use crate::ring::CLOCK_SKEW_MAX_MS;
-use crate::rules::{Rule, holds};
 use crate::shard::execution::{Execution, Stop};
-use crate::types::{Authorship, Part, REPAIR_WRITER, Subject, Subkey, VersionName, versions_of};
-use crate::wire::Level;
 
 /// A sweep in progress.
 #[derive(Debug, Clone)]

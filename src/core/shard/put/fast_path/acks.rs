@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::fields::WriteFields;
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire::{self, Kind, Outcome, PutReply, Response};
 
 use super::FastPut;
-use crate::causality::DotSet;
-use crate::fields::WriteFields;
-use crate::ring::MemberNumber;
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::local_replica::written::{decode_batch, decode_store};
@@ -16,7 +17,6 @@ use crate::shard::put::{AckState, PutRequest, Puts, delta_bytes};
 use crate::shard::quorum::Acks;
 use crate::shard::quorum::zones;
 use crate::shard::replies::ReplyTo;
-use crate::wire::{self, Kind, Outcome, PutReply, Response};
 
 /// How many buffers of finished writes are kept for reuse.
 const POOLED_BUFFERS_MAX: usize = 1024;

@@ -1,13 +1,16 @@
 //! Sends the batch of a typed request on the fast path.
 
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{
+    BatchedCommand, Header, Kind, Level, Options, Put, Write, WriteBatch,
+};
+
 use super::{FAST_PUT_BYTES_MAX, FastPut, send_incoming};
-use crate::ring::{Epoch, Token};
 use crate::shard::core::Core;
 use crate::shard::core::replica_table::OtherReplicas;
 use crate::shard::in_flight::send_buffer::To;
 use crate::shard::put::{Plan, Puts};
 use crate::shard::replies::ReplyTo;
-use crate::wire::{BatchedCommand, Header, Kind, Level, Options, Put, Write, WriteBatch};
 
 /// The terms of a batch that qualifies for the fast path.
 #[derive(Debug, Clone, Copy)]

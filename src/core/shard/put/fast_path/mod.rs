@@ -11,20 +11,21 @@ mod batch;
 use std::ops::Range;
 use std::time::Duration;
 
+use ringdove_protocol::causality::{Dot, ValueRef, open_borrowed, put_sealed_context};
+use ringdove_protocol::ring::{MemberNumber, Token};
+use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::wire::{
+    self, BatchTerms, FLAG_OVERWRITES, Header, Kind, Level, Options, PutRef, RelayRef, StoreRef,
+};
+
 use super::Puts;
 use super::routes::{Routes, first_timer};
-use crate::causality::{Dot, ValueRef, open_borrowed, put_sealed_context};
-use crate::ring::{MemberNumber, Token};
-use crate::rules::{Rule, holds};
 use crate::shard::core::Core;
 use crate::shard::core::notifications::PlainWrite;
 use crate::shard::core::replica_table::OtherReplicas;
 use crate::shard::in_flight::send_buffer::To;
 use crate::shard::replies::ReplyTo;
 use crate::storage::FoundKey;
-use crate::wire::{
-    self, BatchTerms, FLAG_OVERWRITES, Header, Kind, Level, Options, PutRef, RelayRef, StoreRef,
-};
 
 pub(in crate::shard) use batch::FastBatch;
 
@@ -78,7 +79,7 @@ struct Plan {
 #[derive(Debug, Clone, Copy)]
 pub(in crate::shard) struct FastDelete<'a> {
     pub(in crate::shard) token: Token,
-    /// The [`Key::as_bytes`](crate::key::Key::as_bytes) of its key.
+    /// The [`Key::as_bytes`](ringdove_protocol::key::Key::as_bytes) of its key.
     pub(in crate::shard) key: &'a [u8],
     pub(in crate::shard) value: Dot,
     pub(in crate::shard) terms: BatchTerms,

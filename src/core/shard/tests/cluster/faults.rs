@@ -2,10 +2,11 @@
 //!
 //! Invariant: a fault happens at once, and only when it is called for.
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{MemberNumber, Token};
+
 use super::super::differential::Shutdown;
 use super::{Cluster, SEGMENT_BYTES};
-use crate::key::Key;
-use crate::ring::{MemberNumber, Token};
 use crate::shard::Event;
 use crate::storage::{Disk, Fault, MemoryDisk, Options, Store, salvage};
 

@@ -5,9 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ringdove_protocol::ring::MemberNumber;
+use ringdove_protocol::wire;
+
 use super::Cluster;
-use crate::ring::MemberNumber;
-use crate::wire;
 
 /// The time that a frame takes in one direction, if its lane is free.
 const DELAY: Duration = Duration::from_millis(20);

@@ -12,19 +12,19 @@ use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
+use ringdove_protocol::causality::{Actor, Dot, DotSet, Entry, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::steps::{Report, Verdict};
+use ringdove_protocol::ring::{
+    Liveness, MemberNumber, Partition, Peer, Ring, SLOTS, Settings, Slot, Token, View,
+};
+use ringdove_protocol::testing::rings::{member, ring_of};
+use ringdove_protocol::wire::{self, Frame, PROTOCOL_MIN, Payload, Request, Response, Traffic};
 
 use super::differential::{ClusterModel, Input, Shutdown, TransitionModel};
 use super::{batches, trace};
-use crate::causality::{Actor, Dot, DotSet, Entry, Value};
-use crate::key::Key;
-use crate::ring::steps::{Report, Verdict};
-use crate::ring::{
-    Liveness, MemberNumber, Partition, Peer, Ring, SLOTS, Settings, Slot, Token, View,
-};
-use crate::rings::{member, ring_of};
 use crate::shard::{Effect, Event, Now, Origin, Shard, ShardConfig};
 use crate::storage::{Batch, Body, IndexOptions, MemoryDisk, Options, Store, SyncJob};
-use crate::wire::{self, Frame, PROTOCOL_MIN, Payload, Request, Response, Traffic};
 
 pub(in crate::shard) use link::ZoneLink;
 pub(in crate::shard) use reconfiguration::keep_history;
@@ -52,7 +52,7 @@ pub(in crate::shard) struct Plan {
     /// Whether commands go to their preferred replica. Otherwise the ring stays at the protocol
     /// before, so that a test chooses the coordinator.
     pub(in crate::shard) is_routing: bool,
-    pub(in crate::shard) policies: crate::ring::Policies,
+    pub(in crate::shard) policies: ringdove_protocol::ring::Policies,
     pub(in crate::shard) index: IndexOptions,
 }
 
@@ -156,7 +156,7 @@ impl Cluster {
         if plan.is_routing {
             ring = ring.with_all_features();
         } else if plan.is_switched {
-            ring.protocol = crate::ring::Feature::Serial.protocol();
+            ring.protocol = ringdove_protocol::ring::Feature::Serial.protocol();
         }
         for (member, zone) in ring.members.iter_mut().zip(&plan.zones) {
             member.zone.clone_from(zone);

@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Arc;
 
-use super::super::steps::{member, step};
-use super::Cluster;
-use crate::causality::{Actor, RetiredActors};
-use crate::ring::steps::{
+use ringdove_protocol::causality::{Actor, RetiredActors};
+use ringdove_protocol::ring::steps::{
     Report, RingChange, Verdict, advance_preparation, apply_changes, record_restores,
 };
-use crate::ring::{BucketPolicy, Copies, Epoch, Policies, Ring};
+use ringdove_protocol::ring::{BucketPolicy, Copies, Epoch, Policies, Ring};
+
+use super::super::steps::{member, step};
+use super::Cluster;
 use crate::shard::Event;
 
 /// Sets the period for which the bucket of the tests keeps history.

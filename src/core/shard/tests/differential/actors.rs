@@ -14,13 +14,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::ring::steps::Verdict;
+use ringdove_protocol::ring::{Ring, enough};
+use ringdove_protocol::wire::{self, Frame, Payload, PeerMessage, StoreReason};
+
 use super::cluster_model::{Checked, ClusterModel, Turn, check};
 use super::reference::{Change, Dot, Dots, Place};
 use super::shard_model::{ShardModel, dots};
-use crate::ring::steps::Verdict;
-use crate::ring::{Ring, enough};
 use crate::shard::Shard;
-use crate::wire::{self, Frame, Payload, PeerMessage, StoreReason};
 
 /// What a replica that lost data must catch up with: for each other replica, the clock that was on
 /// its disk then, and whether it counted for reads.
@@ -110,8 +111,8 @@ impl ClusterModel {
         shard: &Shard,
     ) -> Checked {
         let waits = shard.core.is_catching_up(
-            crate::ring::Slot::new(slot).expect("a slot"),
-            crate::ring::Scope::Cluster,
+            ringdove_protocol::ring::Slot::new(slot).expect("a slot"),
+            ringdove_protocol::ring::Scope::Cluster,
         );
         let Some(missed) = model.missed.get(&slot) else {
             return check(!waits, || format!("slot {slot} counts for nothing, and lost nothing"));

@@ -16,13 +16,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Ring, Token};
+use ringdove_protocol::wire::{self, FailureCode, Frame, Payload, Request, Response};
+
 use super::reference::{Change, Dot, Dots, Slot, Written};
 use super::shard_model::{Hint, Owed, Repairs, ReplyTo, ShardModel, dot, dots};
-use crate::key::Key;
-use crate::ring::{Ring, Token};
 use crate::shard::{Effect, Event, Shard, ShardConfig};
 use crate::storage::Batch;
-use crate::wire::{self, FailureCode, Frame, Payload, Request, Response};
 
 /// An event of a shard.
 #[derive(Debug, Clone)]
@@ -385,7 +386,7 @@ impl ClusterModel {
         let lines: usize = model.now.slots.values().map(|slot| slot.log.len()).sum();
         let overflows = lines as u64 > self.config.delete_log_max;
         for number in self.keys.clone().into_iter().filter(|slot| slot % shards == at.1) {
-            let slot = crate::ring::Slot::new(number).expect("a slot");
+            let slot = ringdove_protocol::ring::Slot::new(number).expect("a slot");
             let heard: Vec<Option<Dots>> = self
                 .replica_set
                 .iter()

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{Basis, Frame, Get, Level, Put, Request, Response};
 
 use super::super::cluster::{Cluster, Plan};
 use super::transitions::next_step;
-use crate::key::Key;
-use crate::ring::{Epoch, Token};
-use crate::wire::{Basis, Frame, Get, Level, Put, Request, Response};
 
 /// The subject of a history, besides the faults that may always happen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,15 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringdove_protocol::causality::open_context;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::wire::{
+    self, Basis, FailureCode, Frame, Payload, PeerMessage, Request, StoreReason,
+};
+
 use super::cluster_model::{Checked, ClusterModel, Turn};
 use super::reference::{Change, Dots, Values, Written, answer_of, place};
 use super::shard_model::{
     self, Forward, Found, Get, Hint, Operation, Owed, Put, ReplyTo, Seek, ShardModel, change, dot,
     dots, needed, written,
 };
-use crate::causality::open_context;
-use crate::ring::{Slot, Token};
-use crate::wire::{self, Basis, FailureCode, Frame, Payload, PeerMessage, Request, StoreReason};
 
 impl ClusterModel {
     /// A request of a client, from the client or forwarded by a member.

@@ -44,9 +44,9 @@ pub(in crate::shard) use transitions::TransitionModel;
 
 use std::collections::BTreeMap;
 
-use crate::histories::{self, some_of};
-use crate::rules::{Rule, without};
 use history::{History, Kind};
+use ringdove_protocol::rules::{Rule, without};
+use ringdove_protocol::testing::histories::{self, some_of};
 
 /// Steps of a history. Each makes a handful of steps of shards.
 const STEPS: usize = 60;

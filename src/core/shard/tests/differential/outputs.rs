@@ -5,20 +5,21 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use ringdove_protocol::causality::open_context;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
+use ringdove_protocol::wire::{
+    self, FailureCode, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply, Response, Source,
+    StoreReason,
+};
+
 use super::cluster_model::{Checked, ClusterModel, Turn, check, differs};
 use super::reference::{Change, Dot, Dots, Values, place};
 use super::shard_model::{
     self, Exchange, Forward, Get, Hint, Put, ReplyTo, Seek, ShardModel, as_written, change, dot,
     dots, repairs, written,
 };
-use crate::causality::open_context;
-use crate::key::Key;
-use crate::ring::Token;
 use crate::shard::Effect;
-use crate::wire::{
-    self, FailureCode, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply, Response, Source,
-    StoreReason,
-};
 
 impl ClusterModel {
     /// Learns from the messages sent which request has which ID, and which members were asked.

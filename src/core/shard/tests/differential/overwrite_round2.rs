@@ -2,9 +2,10 @@
 
 use std::rc::Rc;
 
+use ringdove_protocol::ring::Token;
+
 use super::cluster_model::{ClusterModel, Turn};
 use super::reference::{Change, Dots, Written, place};
-use crate::ring::Token;
 
 impl ClusterModel {
     /// Writes the second round of each overwrite that has met its level, and for which a replica

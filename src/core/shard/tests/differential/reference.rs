@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crate::key::Key;
+use ringdove_protocol::key::Key;
 
 /// The name of one write: the actor's bits, and its counter, from 1.
 pub(super) type Dot = (u64, u64);
@@ -403,7 +403,7 @@ impl Page {
 
 /// The position of a key in its slot.
 pub(super) fn place(key: &Key) -> Place {
-    (crate::ring::Token::of(key).0, key.clone())
+    (ringdove_protocol::ring::Token::of(key).0, key.clone())
 }
 
 /// The answer of a replica with these live dots, this clock and this residual context.

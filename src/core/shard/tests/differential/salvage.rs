@@ -23,7 +23,7 @@ impl ClusterModel {
         let mut saved = Image { recovering: store.recovering(), ..Image::default() };
         check(saved.recovering, || "it lost data, and would count for reads".to_owned())?;
         for number in self.keys.clone() {
-            let slot = crate::ring::Slot::new(number).expect("a slot");
+            let slot = ringdove_protocol::ring::Slot::new(number).expect("a slot");
             let had = before.slots.get(&number).cloned().unwrap_or_default();
             let held = before.held.iter().filter(|(slot, _)| *slot == number).map(|(_, dot)| *dot);
             let held: BTreeSet<Dot> = held.collect();

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
+use ringdove_protocol::causality::{self, DotSet, Value};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::{self, Level};
+
 use super::actors::Missed;
 use super::reference::{
     Change, Dot, Dots, Place, ReplicaAnswer, Slot, Values, Written, join, place,
 };
-use crate::causality::{self, DotSet, Value};
-use crate::key::Key;
 use crate::storage::Batch;
-use crate::wire::{self, Level};
 
 /// The recipient of an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,19 +12,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::cluster_model::{Checked, Input, check, counts};
-use super::reference::{Dot, Dots};
-use super::shard_model::{change, dot, dots};
-use crate::causality::open_context;
-use crate::key::Key;
-use crate::ring::steps::{Report, Stage};
-use crate::ring::{Change, MemberNumber, Partition, Ring, Scope, Slot, Token, enough};
-use crate::shard::{Effect, Shard};
-use crate::storage::Batch;
-use crate::wire::{
+use ringdove_protocol::causality::open_context;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::steps::{Report, Stage};
+use ringdove_protocol::ring::{Change, MemberNumber, Partition, Ring, Scope, Slot, Token, enough};
+use ringdove_protocol::wire::{
     Frame, GetReply, Level, Outcome, Payload, PeerMessage, PutReply, Request, Response, Source,
     StoreReason,
 };
+
+use super::cluster_model::{Checked, Input, check, counts};
+use super::reference::{Dot, Dots};
+use super::shard_model::{change, dot, dots};
+use crate::shard::{Effect, Shard};
+use crate::storage::Batch;
 
 counts!(replica_set_steps, fenced, unsettled, settled, dropped, quorum_writes, quorum_reads,);
 

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::shard::tests::cluster::Plan;
-use crate::shard::tests::watches::{World, add, key};
-use crate::types::{Content, DataType, Range, Score};
-use crate::wire::{
+use ringdove_protocol::types::{Content, DataType, Range, Score};
+use ringdove_protocol::wire::{
     Action, Basis, Command, Commands, Conditions, Expiry, Increment, LeaseCommand, Level,
     Operation, Renew, Request, Response, Ttl, Version, Watch,
 };
+
+use crate::shard::tests::cluster::Plan;
+use crate::shard::tests::watches::{World, add, key};
 
 const SECOND: Duration = Duration::from_secs(1);
 const EXTREMES: [u64; 5] = [1, u32::MAX as u64, i64::MAX as u64, i64::MIN as u64, u64::MAX];

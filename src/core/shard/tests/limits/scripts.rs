@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::shard::tests::cluster::Plan;
-use crate::shard::tests::watches::{World, add, key};
-use crate::types::{Content, DataType};
-use crate::wire::{
+use ringdove_protocol::types::{Content, DataType};
+use ringdove_protocol::wire::{
     Action, Command, CommandResult, Commands, FailureReason, Level, Operation, Request, Response,
     RunCommand, Script, ScriptBudget, ScriptEngine, ScriptFailure, ScriptReply, ScriptRun,
 };
+
+use crate::shard::tests::cluster::Plan;
+use crate::shard::tests::watches::{World, add, key};
 
 /// Runs scripts whose source is the microseconds that they take. Each lists the set at its key.
 struct StandIn;

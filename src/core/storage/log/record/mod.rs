@@ -2,7 +2,7 @@
 //!
 //! The common record of a single value has short forms (`short`). All other records have the header
 //! below. Integers are little-endian. `varint` and `run` (a varint length, then bytes) are defined
-//! in [`crate::fields`], and dot sets by [`DotSet::encode`].
+//! in [`ringdove_protocol::fields`], and dot sets by [`DotSet::encode`].
 //!
 //! | offset | form | what |
 //! |---|---|---|
@@ -50,7 +50,7 @@
 //! - Bit 2, *expiries*: a varint count, then a varint for each value in order, which is its expiry
 //!   in milliseconds since 1970, or 0 for none. For a renewed value it is the deadline of its
 //!   renewals.
-//! - Bit 3, *renewals*: see [`Renewals::encode`](crate::causality::Renewals::encode).
+//! - Bit 3, *renewals*: see [`Renewals::encode`](ringdove_protocol::causality::Renewals::encode).
 //!
 //! Invariant: only bytes written by [`RecordWriter`] decode. An unknown kind or extra field is an
 //! error that names it. Skipping it would lose data that a later release wrote. Not here: which
@@ -63,10 +63,13 @@ mod write;
 
 use std::fmt;
 
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Resolve, RetiredActors, Unresolved};
-use crate::fields::Malformed;
-use crate::key::Key;
-use crate::ring::{Slot, Token};
+use ringdove_protocol::causality::{
+    Actor, Delta, Dot, DotSet, Entry, Resolve, RetiredActors, Unresolved,
+};
+use ringdove_protocol::fields::Malformed;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+
 use crate::storage::{HintId, RangeContext, ValuePointer};
 
 pub(in crate::storage) use read::{Records, decode_value, decode_value_with, is_intact};
@@ -202,8 +205,9 @@ impl From<Malformed> for BadRecord {
 
 #[cfg(test)]
 mod tests {
+    use ringdove_protocol::causality::Value;
+
     use super::*;
-    use crate::causality::Value;
     use crate::storage::Body;
     use proptest::prelude::*;
 

@@ -3,19 +3,20 @@
 //! Invariant: no input makes the decoder panic, or allocate out of proportion to the input's size.
 //! Not here: the format, which is described at the top of `record`.
 
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
+use ringdove_protocol::checksum::crc32c;
+use ringdove_protocol::fields::{Malformed, Reader};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::types::Subkey;
+
 use super::short::{ShortKey, ShortRecord, Source, is_short};
 use super::{
     BadRecord, CLOCK, DELETES, ENTRY, EXPIRIES, GONE, HERE, HINT, HINT_DONE, MARK, RANGE_CONTEXT,
     RECOVERING, REFUSED, RENEWALS, REPLACED, RETIRED, Record, SLOT_RESET, Stored, THERE,
     VALUE_CRC_BYTES,
 };
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Renewals, Value};
-use crate::checksum::crc32c;
-use crate::fields::{Malformed, Reader};
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 use crate::storage::{HintId, RangeContext, ValuePointer};
-use crate::types::Subkey;
 
 /// The record kinds that change only one slot, which is their first field.
 const OF_SLOT: [u8; 6] = [ENTRY, GONE, CLOCK, MARK, SLOT_RESET, RANGE_CONTEXT];

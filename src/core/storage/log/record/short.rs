@@ -10,12 +10,13 @@
 //! Invariant: each short record is equivalent to an entry record. A log has millions of them, so
 //! reading one does not allocate. Not here: the other records (`read`, `write`).
 
-use crate::causality::{Actor, Dot};
-use crate::fields::{Malformed, Reader, WriteFields};
-use crate::key::{DEFAULT_FRONT, KEY_BYTES_MAX};
-use crate::ring::Slot;
+use ringdove_protocol::causality::{Actor, Dot};
+use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
+use ringdove_protocol::key::{DEFAULT_FRONT, KEY_BYTES_MAX};
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::types::Subkey;
+
 use crate::storage::ValuePointer;
-use crate::types::Subkey;
 
 const VALUE: u8 = 128;
 const IS_NEW: u8 = 1;

@@ -3,17 +3,18 @@
 //! Invariant: written records read back unchanged. Not here: the format, which is described at the
 //! top of `record`.
 
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Value, ValueRef};
+use ringdove_protocol::checksum::crc32c;
+use ringdove_protocol::fields::WriteFields;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+
 use super::short::ShortKey;
 use super::{
     CLOCK, DELETES, ENTRY, EXPIRIES, GONE, HEAD_BYTES, HERE, HINT, HINT_DONE, MARK, RANGE_CONTEXT,
     RECOVERING, REFUSED, RENEWALS, REPLACED, RETIRED, SLOT_RESET, ShortRecord, THERE,
     VALUE_CRC_BYTES,
 };
-use crate::causality::{Actor, Delta, Dot, DotSet, Entry, Value, ValueRef};
-use crate::checksum::crc32c;
-use crate::fields::WriteFields;
-use crate::key::Key;
-use crate::ring::{Slot, Token};
 use crate::storage::{Body, HintId, RangeContext, ValuePointer};
 
 /// The range of a value's stored bytes, relative to the start of their record.

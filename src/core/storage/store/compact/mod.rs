@@ -26,11 +26,12 @@ pub(in crate::storage) use walk::Unreadable;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::rules::{Rule, holds};
+
 use self::search::{Found, VictimSearch};
-use crate::causality::Dot;
-use crate::key::Key;
-use crate::ring::{Slot, Token};
-use crate::rules::{Rule, holds};
 use crate::storage::files::names::{file_name, key_file};
 use crate::storage::log::checkpoint::{Checkpoint, Counters};
 use crate::storage::log::record::RecordWriter;

@@ -4,7 +4,8 @@
 //! short. Not here: which segments are compacted (`victims`), and how often a step runs
 //! (`shard::local_replica::compactor`).
 
-use crate::key::Key;
+use ringdove_protocol::key::Key;
+
 use crate::storage::Store;
 
 /// The garbage that a log may have in addition to one segment, in tenths of its live bytes. A lower

@@ -18,8 +18,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::Read;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::key::Key;
-use crate::ring::{Slot, Token};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Slot, Token};
+
 use crate::storage::files::names::segment_number;
 use crate::storage::log::record::Record;
 use crate::storage::log::span::SegmentSpan;

@@ -6,13 +6,14 @@
 
 use std::io::ErrorKind;
 
+use ringdove_protocol::causality::{Dot, Entry};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Slot;
+use ringdove_protocol::rules::{Rule, holds};
+
 use super::pacing::Budget;
 use super::search::Tombstone;
 use super::{CompactionProgress, Cursor, UnmovableValue};
-use crate::causality::{Dot, Entry};
-use crate::key::Key;
-use crate::ring::Slot;
-use crate::rules::{Rule, holds};
 use crate::storage::files::disk::is_bad_sector;
 use crate::storage::files::names::file_name;
 use crate::storage::index::victims::VictimKeys;

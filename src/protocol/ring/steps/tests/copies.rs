@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::ring::{BucketPolicy, Copies, Level};
-use crate::rings;
+use crate::testing::rings;
 
 /// A ring with three copies whose members are in these zones, one letter each.
 fn in_zones(zones: &str) -> Ring {

@@ -9,8 +9,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::causality::Secret;
-use crate::histories::some_of;
 use crate::ring::{Change, ClusterId, Member, NodeId, Settings, found};
+use crate::testing::histories::some_of;
 
 /// Limits that make partitions wait for their turn, as under load.
 const FEW_COPIES: Limits = Limits { copies: 4, departures: usize::MAX };

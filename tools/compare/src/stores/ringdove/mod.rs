@@ -8,9 +8,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
 use bytes::{Bytes, BytesMut};
-use ringdove::key::Key;
-use ringdove::ring::{Epoch, Token};
-use ringdove::wire::{
+use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{
     self, Answer, Basis, Frame, Get, Greeting, Hello, Kind, Level, Message, Purpose, Put, Question,
 };
 

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ringdove::causality::Dot;
-use ringdove::wire::Level;
+use ringdove_protocol::causality::Dot;
+use ringdove_protocol::wire::Level;
 
 use crate::calls::Call;
 use crate::checkers::Violation;

@@ -8,10 +8,10 @@ pub(super) mod checks;
 
 use std::time::Duration;
 
-use ringdove::causality::open_context;
-use ringdove::ring::{Epoch, Token};
-use ringdove::shard::{Event, FeedPart, Origin, merge_changes};
-use ringdove::wire::{ClusterAnswer, FailureReason, Frame, Request, Response};
+use ringdove_core::shard::{Event, FeedPart, Origin, merge_changes};
+use ringdove_protocol::causality::open_context;
+use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::wire::{ClusterAnswer, FailureReason, Frame, Request, Response};
 
 use self::checks::{behind, check_waiting};
 use crate::clients::followers::{Interest, PATIENCE};

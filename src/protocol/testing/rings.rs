@@ -1,12 +1,10 @@
 //! Rings for tests, whose members n1, n2 and so on have equal shares.
-//!
-//! Integration tests and tools include this file by its path.
 
-use ringdove::causality::Secret;
-use ringdove::ring::{ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, found};
+use crate::causality::Secret;
+use crate::ring::{ClusterId, Epoch, Member, MemberNumber, NodeId, Ring, Settings, found};
 
 /// The founding member with this number.
-pub(crate) fn member(number: u16) -> Member {
+pub fn member(number: u16) -> Member {
     Member {
         number: MemberNumber(number),
         id: NodeId(number.into()),
@@ -21,7 +19,7 @@ pub(crate) fn member(number: u16) -> Member {
 
 /// The first ring of a cluster with these founders. No feature is switched on;
 /// [`Ring::with_all_features`] does that.
-pub(crate) fn ring_of(members: impl IntoIterator<Item = Member>) -> Ring {
+pub fn ring_of(members: impl IntoIterator<Item = Member>) -> Ring {
     let members = members.into_iter().collect();
     found(ClusterId(1), Secret([7; 16]), members, Settings::default())
 }

@@ -7,19 +7,17 @@
 //! | `all` | `.ci/soak` | all, and the tests check that these covered all intended cases |
 //!
 //! Scripts and tests with real processes always run, and from `more` on so does every regression
-//! seed. Integration tests and the simulator include this file by its path.
-
-#![allow(dead_code, reason = "no test that includes this file needs all of it")]
+//! seed.
 
 use std::ops::Range;
 
 /// Whether the tests run every history.
-pub(crate) fn all() -> bool {
+pub fn all() -> bool {
     one_in() == 1
 }
 
 /// Whether the tests run more than the fewest histories.
-pub(crate) fn more() -> bool {
+pub fn more() -> bool {
     one_in() <= 20
 }
 
@@ -34,20 +32,20 @@ fn one_in() -> u64 {
 }
 
 /// The seeds to run: all of `seeds`, or only the first few.
-pub(crate) fn some_of(seeds: Range<u64>) -> Range<u64> {
+pub fn some_of(seeds: Range<u64>) -> Range<u64> {
     let count = seeds.end - seeds.start;
     let fewest = if more() { 2 } else { 1 };
     seeds.start..seeds.start + count.div_ceil(one_in()).max(fewest).min(count)
 }
 
 /// The seeds of a scenario. A plain `cargo test` plays only the first.
-pub(crate) fn seeds_below(end: u64) -> Range<u64> {
+pub fn seeds_below(end: u64) -> Range<u64> {
     0..if more() { end } else { 1 }
 }
 
 /// The stride through a long series of fault positions: 1 to try them all, or more to try a sample.
 /// It is a prime, so that it meets every position of a short cycle.
-pub(crate) fn step() -> usize {
+pub fn step() -> usize {
     match one_in() {
         1 => 1,
         20 => 11,
