@@ -11,7 +11,8 @@
 # LIMIT    the seconds after which a join is given up (600)
 # PORT     the first of NODES + 1 free ports on loopback (7411)
 #
-# A join lasts from the start of the new node until no replica moves and no old copy is left.
+# A join lasts from the start of the new node until no replica moves and no old copy is left. That
+# includes one second in which the leader waits for further new nodes.
 set -euo pipefail
 export LC_ALL=C
 

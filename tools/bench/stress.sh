@@ -9,6 +9,9 @@
 # processor and the client all others, so that it can send four times what they can take. Each line
 # of the tables is the median of all rounds.
 #
+# Expect high latencies in the overload, because the limits count requests: load shedding begins only
+# when a connection has more than 256 in flight, and each shard always admits 1,024.
+#
 # RINGDOVE   the binary of the nodes; an optimised one is built when it is unset
 # CLIENT     the binary that measures (the same)
 # PORTS      four free ports on loopback

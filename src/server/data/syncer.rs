@@ -1,7 +1,8 @@
 //! The thread that calls fsync, so that the shard's thread never waits for the disk.
 //!
 //! While one fsync runs, all new jobs merge into one. That is group commit, and it keeps the queue
-//! at one job whatever the write rate.
+//! at one job whatever the write rate. Each fsync costs two hand-offs between threads: the job, and
+//! its completion.
 //!
 //! Invariant: a batch is reported durable only after an fsync that began after the batch was
 //! appended. After a failure nothing is ever reported durable again. Not here: batches (`storage`),
