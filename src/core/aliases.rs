@@ -12,7 +12,9 @@ use ringdove_protocol::wire::Header;
 
 use crate::resp::{NodeStats, Session};
 use crate::shard::{Now, Sender, Shard};
-use crate::storage::{LogEnd, NonceChoice, RestoreFile, SegmentJobResult, Store, ValuePointer};
+use crate::storage::{
+    LogEnd, NonceChoice, Position, RestoreFile, SegmentJobResult, Store, ValuePointer,
+};
 
 #[doc(hidden)]
 impl Session {
@@ -68,6 +70,10 @@ impl Store {
                 || !entry.renewals().is_empty()
         };
         self.walk(slot, None).filter(move |(_, it)| is_unusual(it)).map(|((_, key), it)| (key, it))
+    }
+
+    pub fn void_runs(&self, after: Option<&Position>) -> impl Iterator<Item = &Position> + use<'_> {
+        self.void_subtotals(after)
     }
 
     pub fn dead(&self) -> &RetiredActors {

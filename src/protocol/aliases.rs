@@ -3,9 +3,13 @@
 //!
 //! Invariant: every public path of a release keeps resolving. `tests/source/released` names them.
 
-use crate::causality::{Actor, DotSet, RetiredActors, Runs, Value, ValueRef, VersionVectorRef};
+use crate::causality::{
+    Actor, Dot, DotSet, RetiredActors, Runs, Value, ValueRef, VersionVectorRef,
+};
 use crate::fields::Reader;
 use crate::ring::{MemberNumber, Ring, Slot, View};
+use crate::rules::Rule;
+use crate::types::Subkey;
 use crate::wire::Kind;
 #[cfg(feature = "node")]
 use crate::wire::gossip::{Claim, MemberState};
@@ -86,6 +90,10 @@ macro_rules! released_names {
             }
         }
     };
+    (types) => {
+        #[doc(hidden)]
+        pub use self::{Subtotal as Run, SubtotalState as RunState};
+    };
     (wire) => {
         #[doc(hidden)]
         pub use self::legacy::ttl::{check_writer, ttl_of, with_ttl, writer_of};
@@ -101,8 +109,9 @@ macro_rules! released_names {
             PartitionInfo as PartitionShown, PlanInfo as PlanShown, ProposedChange as Proposed,
             PutRef as UsualPut, RecoveryState as Recovering, ReplicaInfo as ReplicaShown,
             RetiredDotsReport as Closing, RetiredDotsRequest as ClosingWanted,
-            RingInfo as RingShown, SiblingInfo as SiblingLine, StoreReason as Reason,
-            StoreRef as UsualStore, ValueInfo as ValueShown, ValuePreview as Glimpse,
+            RingInfo as RingShown, SeenSubtotal as SeenRun, SiblingInfo as SiblingLine,
+            StoreReason as Reason, StoreRef as UsualStore, ValueInfo as ValueShown,
+            ValuePreview as Glimpse,
         };
     };
     (wire::control) => {
@@ -194,6 +203,20 @@ impl View {
 
     pub fn owns(&self, slot: Slot) -> bool {
         self.is_replica(slot)
+    }
+}
+
+#[doc(hidden)]
+#[allow(non_upper_case_globals, reason = "they stand for variants")]
+impl Rule {
+    pub const RunFloor: Rule = Rule::SubtotalFloor;
+    pub const VoidRunEnds: Rule = Rule::VoidSubtotalEnds;
+}
+
+#[doc(hidden)]
+impl Subkey<'_> {
+    pub fn with_run(self, id: Dot) -> Self {
+        self.with_subtotal(id)
     }
 }
 

@@ -292,17 +292,17 @@ pub enum Rule {
     ReportSubkeys,
     /// Adding a member that is there writes it again.
     AddAgain,
-    /// A run counts its total less the floor that a reset has left.
-    RunFloor,
-    /// A void run is deleted only by its actor, or when that actor is folded.
+    /// A subtotal counts its total less the floor that a reset has left.
+    SubtotalFloor,
+    /// A void subtotal is deleted only by its actor, or when that actor is folded.
     FloorStays,
-    /// An actor never continues a void run.
-    VoidRunEnds,
+    /// An actor never continues a void subtotal.
+    VoidSubtotalEnds,
     /// Only the inheritance of the most actors counts.
     InheritOnce,
-    /// The runs that another has inherited do not count beside it.
+    /// The subtotals that another has inherited do not count beside it.
     InheritedIsHidden,
-    /// A run inherits only when all replicas have it, and have folded the actors.
+    /// A subtotal inherits only when all replicas have it, and have folded the actors.
     InheritWaits,
     /// A floor voids an inheritance of actors that its writer had folded, even a later one.
     FloorVoidsInheritance,
@@ -637,9 +637,9 @@ impl Rule {
         Rule::BatchInOrder,
         Rule::ReportSubkeys,
         Rule::AddAgain,
-        Rule::RunFloor,
+        Rule::SubtotalFloor,
         Rule::FloorStays,
-        Rule::VoidRunEnds,
+        Rule::VoidSubtotalEnds,
         Rule::InheritOnce,
         Rule::InheritedIsHidden,
         Rule::InheritWaits,

@@ -1,12 +1,13 @@
-//! What a member or a string shows: its newest value, plus what its runs count.
+//! What a member or a string shows: its newest value, plus what its subtotals count.
 //!
-//! Invariant: every increment counts once. Several runs may have inherited from the same folded
-//! actors, so only the inheritance of the most actors counts, and their own runs do not.
+//! Invariant: every increment counts once. Several subtotals may have inherited from the same
+//! folded actors, so only the inheritance of the most actors counts, and their own subtotals do
+//! not.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::{Amount, Content, DataType, Decimal, Run, Score, TtlRecords};
+use super::{Amount, Content, DataType, Decimal, Score, Subtotal, TtlRecords};
 use crate::causality::{Dot, Meta, RetiredActors, Value, later};
 use crate::rules::{Rule, holds};
 
@@ -64,15 +65,15 @@ pub struct Contribution {
 /// The most bytes of a value in a [`Contribution`].
 const PREVIEW_BYTES: usize = 256;
 
-/// The values and runs of one member, or of a string.
+/// The values and subtotals of one member, or of a string.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cell {
     /// The type that the cell belongs to.
     pub data_type: DataType,
     /// The concurrent values of the member, or of the key's plain entry.
     pub values: Vec<(Dot, Value)>,
-    /// The runs, void ones included.
-    pub runs: Vec<Run>,
+    /// The subtotals, void ones included.
+    pub subtotals: Vec<Subtotal>,
 }
 
 impl Cell {
@@ -81,9 +82,9 @@ impl Cell {
         !self.values.is_empty() || self.has_increments()
     }
 
-    /// Whether any run is not void.
+    /// Whether any subtotal is not void.
     pub fn has_increments(&self) -> bool {
-        self.runs.iter().any(|run| run.latest.is_some())
+        self.subtotals.iter().any(|subtotal| subtotal.latest.is_some())
     }
 
     /// The cell without what has expired at `now_ms`, and its latest deadline. `None` if nothing is
@@ -102,8 +103,8 @@ impl Cell {
         };
         let of = |dot, meta: &Meta| records.deadline_of(dot, Some(meta), meta.expires_at());
         self.values.retain(|(dot, value)| keep(of(*dot, &value.meta)));
-        for run in &mut self.runs {
-            run.latest.take_if(|(dot, meta)| !keep(of(*dot, meta)));
+        for subtotal in &mut self.subtotals {
+            subtotal.latest.take_if(|(dot, meta)| !keep(of(*dot, meta)));
         }
         if self.data_type == DataType::String && self.has_increments() {
             let plain = plain.iter().filter(|(_, value)| keep(value.meta.expires_at()));
@@ -112,29 +113,34 @@ impl Cell {
         Some((self, deadlines.into_iter().reduce(later)?))
     }
 
-    /// The number of first retired actors whose runs have been inherited.
+    /// The number of first retired actors whose subtotals have been inherited.
     pub fn inherited_actors(&self) -> u32 {
-        self.runs.iter().map(|run| run.state.inherited_actors).max().unwrap_or(0)
+        self.subtotals.iter().map(|subtotal| subtotal.state.inherited_actors).max().unwrap_or(0)
     }
 
-    /// The runs that count, each with what it counts by inheritance.
+    /// The subtotals that count, each with what it counts by inheritance.
     pub fn counted<'a>(
         &'a self,
         retired: &'a RetiredActors,
-    ) -> impl Iterator<Item = (&'a Run, Option<Amount>)> {
+    ) -> impl Iterator<Item = (&'a Subtotal, Option<Amount>)> {
         // Among equal inheritances, one that a reset has removed decides: the others are the same.
-        let rank = |run: &&Run| (run.state.inherited_actors, run.is_disinherited(), run.id);
-        let (heir, most) = (self.runs.iter().max_by_key(rank), self.inherited_actors());
-        let is_inherited = move |run: &Run| {
+        let rank = |subtotal: &&Subtotal| {
+            (subtotal.state.inherited_actors, subtotal.is_disinherited(), subtotal.id)
+        };
+        let (heir, most) = (self.subtotals.iter().max_by_key(rank), self.inherited_actors());
+        let is_inherited = move |subtotal: &Subtotal| {
             most > 0
-                && retired.place(run.id.actor).is_some_and(|place| place <= most)
+                && retired.place(subtotal.id.actor).is_some_and(|place| place <= most)
                 && holds(Rule::InheritedIsHidden)
         };
-        let counted =
-            self.runs.iter().filter(move |run| run.latest.is_some() && !is_inherited(run));
-        counted.map(move |run| {
-            let is_heir = heir.is_some_and(|heir| heir.id == run.id) || !holds(Rule::InheritOnce);
-            (run, (is_heir && !run.is_disinherited()).then_some(run.state.inherited))
+        let counted = self
+            .subtotals
+            .iter()
+            .filter(move |subtotal| subtotal.latest.is_some() && !is_inherited(subtotal));
+        counted.map(move |subtotal| {
+            let is_heir =
+                heir.is_some_and(|heir| heir.id == subtotal.id) || !holds(Rule::InheritOnce);
+            (subtotal, (is_heir && !subtotal.is_disinherited()).then_some(subtotal.state.inherited))
         })
     }
 
@@ -146,7 +152,7 @@ impl Cell {
     /// The timestamp and the dot of the write that gives a field its place in a small hash: that of
     /// the shown value, or else of the latest increment.
     pub fn written(&self) -> Option<(u64, Dot)> {
-        let increments = self.runs.iter().filter_map(|run| run.latest.as_ref());
+        let increments = self.subtotals.iter().filter_map(|subtotal| subtotal.latest.as_ref());
         let of_value = self.newest().map(|(dot, value)| (value.meta.stamp, *dot));
         of_value.or_else(|| increments.map(|(dot, meta)| (meta.stamp, *dot)).max())
     }
@@ -171,9 +177,9 @@ impl Cell {
             return None;
         }
         let sum = |base: Amount| {
-            let runs = self.counted(retired);
-            runs.fold(base, |sum, (run, inherited)| {
-                sum + inherited.unwrap_or(Amount::ZERO) + run.own()
+            let subtotals = self.counted(retired);
+            subtotals.fold(base, |sum, (subtotal, inherited)| {
+                sum + inherited.unwrap_or(Amount::ZERO) + subtotal.own()
             })
         };
         if self.data_type == DataType::SortedSet {
@@ -188,7 +194,7 @@ impl Cell {
         }))
     }
 
-    /// The writes that the content comes from: the values, then the runs.
+    /// The writes that the content comes from: the values, then the subtotals.
     pub fn contributions(&self, retired: &RetiredActors) -> Vec<Contribution> {
         let of = |dot: Dot, meta: &Meta| Contribution {
             dot,
@@ -205,10 +211,10 @@ impl Cell {
             };
             Contribution { value: Some(content), ..of(*dot, &value.meta) }
         });
-        let runs = self.counted(retired).filter_map(|(run, inherited)| {
-            let (dot, meta) = run.latest.as_ref()?;
-            Some(Contribution { added: Some(run.own()), inherited, ..of(*dot, meta) })
+        let subtotals = self.counted(retired).filter_map(|(subtotal, inherited)| {
+            let (dot, meta) = subtotal.latest.as_ref()?;
+            Some(Contribution { added: Some(subtotal.own()), inherited, ..of(*dot, meta) })
         });
-        values.chain(runs).collect()
+        values.chain(subtotals).collect()
     }
 }

@@ -7,10 +7,10 @@
 //! | subkey | one for each | value |
 //! |---|---|---|
 //! | member | field of a hash, member of a set or sorted set | its bytes or its score |
-//! | run | member or string, and actor that increments it | the total of that actor's increments |
+//! | subtotal | member or string, and actor that increments it | the total of that actor's increments |
 //! | TTL record | key | the TTL of all the others |
 //!
-//! A *cell* is one member, or the string itself, together with its runs.
+//! A *cell* is one member, or the string itself, together with its subtotals.
 //!
 //! Invariant: what a key shows depends only on its entries and the time, so replicas with equal
 //! entries agree. Not here: the commands (`wire::commands`), and running them (`shard::commands`).
@@ -20,9 +20,9 @@ mod cell;
 mod kept_ttl;
 pub mod list;
 mod order;
-mod run;
 mod score;
 mod subkey;
+mod subtotal;
 mod ttl_record;
 mod version;
 
@@ -35,14 +35,16 @@ pub use amount::{Amount, Decimal, parse_integer};
 pub use cell::{Cell, Contribution, Precedence, SMALL_HASH_FIELDS_MAX, encode_member};
 pub use kept_ttl::{KeptTtl, TtlChange, missed_renewal};
 pub use order::{Bound, Order, Range};
-pub use run::{Run, RunState};
 pub use score::Score;
 pub use subkey::{MEMBER_BYTES_MAX, Section, Subkey, member_hash};
+pub use subtotal::{Subtotal, SubtotalState};
 pub use ttl_record::{TtlRecord, TtlRecords, base_of};
 pub use version::{
     Authorship, EXPIRY_WRITER, Part, REPAIR_WRITER, Subject, VersionName, renewal_in_version,
     versions_of,
 };
+
+crate::released_names!(types);
 
 /// The type of a key. A counter is a string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

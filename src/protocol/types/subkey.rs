@@ -1,4 +1,4 @@
-//! The names of the entries that hold a key's members, runs and TTL record.
+//! The names of the entries that hold a key's members, subtotals and TTL record.
 //!
 //! | field | form |
 //! |---|---|
@@ -7,7 +7,7 @@
 //! | section | u8: 0 TTL record, 1 string, 2 hash, 3 set, 4 sorted set, 5 marks, 6 versions |
 //! | the member's hash | u64 big-endian: see [`member_hash`] |
 //! | the member | u16 big-endian length, bytes; empty for a TTL record and a string |
-//! | only for a run: its first dot | actor and counter, u64 big-endian each |
+//! | only for a subtotal: its first dot | actor and counter, u64 big-endian each |
 //!
 //! The marks of a slot have an empty bucket name, and the slot's number as their key. So do its
 //! intent and its commit records, which have the hashes 1 and 2 in the section of the marks. Versions
@@ -37,7 +37,7 @@ const COMMIT_RECORDS: u64 = 2;
 const VERSIONS: u8 = 6;
 /// The bits of a [`member_hash`].
 pub(super) const HASH_BITS: u32 = 53;
-/// What follows the member in the name of a version: a run, a stamp, a dot and a flag.
+/// What follows the member in the name of a version: a subtotal, a stamp, a dot and a flag.
 pub(super) const VERSION_TAIL_BYTES: usize = 16 + 8 + 16 + 1;
 const HASH_KEY: [u8; 16] = *b"ringdove member1";
 
@@ -52,7 +52,7 @@ pub fn member_hash(member: &[u8]) -> u64 {
 pub enum Section {
     /// The key's TTL record.
     TtlRecord,
-    /// The members and runs of one type.
+    /// The members and subtotals of one type.
     Cells(DataType),
     /// The marks of serial operations. They belong to a slot, and to none of its keys.
     Marks,
@@ -80,14 +80,14 @@ pub struct Subkey<'a> {
     pub hash: u64,
     /// The member.
     pub member: &'a [u8],
-    /// The first dot of the run, if the entry is one.
-    pub run: Option<Dot>,
+    /// The first dot of the subtotal, if the entry is one.
+    pub subtotal: Option<Dot>,
 }
 
 impl<'a> Subkey<'a> {
     /// The subkey of a key's TTL record.
     pub fn ttl_record() -> Self {
-        Subkey { section: Section::TtlRecord, hash: 0, member: &[], run: None }
+        Subkey { section: Section::TtlRecord, hash: 0, member: &[], subtotal: None }
     }
 
     /// The stored key of a slot's marks.
@@ -124,13 +124,18 @@ impl<'a> Subkey<'a> {
 
     /// The subkey of a member. A string has no such entry, because its plain entry serves as one.
     pub fn member(data_type: DataType, member: &'a [u8]) -> Self {
-        Subkey { section: Section::Cells(data_type), hash: member_hash(member), member, run: None }
+        Subkey {
+            section: Section::Cells(data_type),
+            hash: member_hash(member),
+            member,
+            subtotal: None,
+        }
     }
 
-    /// The subkey of a run in the same cell.
+    /// The subkey of a subtotal in the same cell.
     #[must_use]
-    pub fn with_run(self, run: Dot) -> Self {
-        Subkey { run: Some(run), ..self }
+    pub fn with_subtotal(self, subtotal: Dot) -> Self {
+        Subkey { subtotal: Some(subtotal), ..self }
     }
 
     /// The parts of a stored key, or `None` if it is a client's key.
@@ -145,7 +150,7 @@ impl<'a> Subkey<'a> {
         let (hash, rest) = rest.split_first_chunk()?;
         let (len, rest) = rest.split_first_chunk()?;
         let (member, rest) = rest.split_at_checked(u16::from_be_bytes(*len).into())?;
-        let run = match rest.split_first_chunk() {
+        let subtotal = match rest.split_first_chunk() {
             Some((actor, counter)) => {
                 let counter = u64::from_be_bytes(counter.try_into().ok()?);
                 Some(Dot::new(Actor::from_bits(u64::from_be_bytes(*actor)), counter))
@@ -166,21 +171,21 @@ impl<'a> Subkey<'a> {
                     && is_slot()
                     && u64::from_be_bytes(*hash) <= COMMIT_RECORDS
                     && member.is_empty()
-                    && run.is_none()
+                    && subtotal.is_none()
             }
             Section::Versions => {
                 let hash = u64::from_be_bytes(*hash);
-                let is_valid = bucket.len() > 1 && key::is_history(bytes) && run.is_none();
-                let subkey = Subkey { section, hash, member, run };
+                let is_valid = bucket.len() > 1 && key::is_history(bytes) && subtotal.is_none();
+                let subkey = Subkey { section, hash, member, subtotal };
                 return (is_valid && is_version_name(hash, member)).then_some(subkey);
             }
             _ if bucket.is_empty() || key::is_history(bytes) => false,
-            Section::TtlRecord => member.is_empty() && run.is_none(),
-            Section::Cells(DataType::String) => member.is_empty() && run.is_some(),
-            Section::Cells(DataType::Set) => run.is_none(),
+            Section::TtlRecord => member.is_empty() && subtotal.is_none(),
+            Section::Cells(DataType::String) => member.is_empty() && subtotal.is_some(),
+            Section::Cells(DataType::Set) => subtotal.is_none(),
             Section::Cells(DataType::Hash | DataType::SortedSet) => true,
         };
-        let subkey = Subkey { section, hash: u64::from_be_bytes(*hash), member, run };
+        let subkey = Subkey { section, hash: u64::from_be_bytes(*hash), member, subtotal };
         (is_valid && member.len() <= MEMBER_BYTES_MAX).then_some(subkey)
     }
 
@@ -204,13 +209,14 @@ impl<'a> Subkey<'a> {
     /// The stored key of this subkey of `parent`.
     pub fn key(&self, parent: &Key) -> Key {
         // Spare capacity would cost `Bytes` a second allocation.
-        let run_bytes = if self.run.is_some() { 16 } else { 0 };
-        let mut bytes = start(parent, self.section, self.hash, 2 + self.member.len() + run_bytes);
+        let subtotal_bytes = if self.subtotal.is_some() { 16 } else { 0 };
+        let mut bytes =
+            start(parent, self.section, self.hash, 2 + self.member.len() + subtotal_bytes);
         bytes.extend((self.member.len() as u16).to_be_bytes());
         bytes.extend_from_slice(self.member);
-        if let Some(run) = self.run {
-            bytes.extend(run.actor.bits().to_be_bytes());
-            bytes.extend(run.counter.to_be_bytes());
+        if let Some(subtotal) = self.subtotal {
+            bytes.extend(subtotal.actor.bits().to_be_bytes());
+            bytes.extend(subtotal.counter.to_be_bytes());
         }
         Key::unchecked(bytes.into())
     }
@@ -231,7 +237,8 @@ impl<'a> Subkey<'a> {
         Subkey::position(parent, Section::Versions, u64::MAX)
     }
 
-    /// A position after all runs of the cell that begins with this stored key, and before any other cell.
+    /// A position after all subtotals of the cell that begins with this stored key, and before any
+    /// other cell.
     pub fn end_of_cell(first: &Key) -> Key {
         Key::unchecked([first.as_bytes(), &[u8::MAX; 17]].concat().into())
     }
@@ -241,25 +248,25 @@ impl<'a> Subkey<'a> {
         (self.section, self.member) == (other.section, other.member)
     }
 
-    /// Whether a value with this dot makes the member exist. A run's values from other actors are
-    /// the floors that resets have left.
+    /// Whether a value with this dot makes the member exist. A subtotal's values from other actors
+    /// are the floors that resets have left.
     pub fn is_live(&self, dot: Dot) -> bool {
         matches!(self.section, Section::Cells(_))
-            && self.run.is_none_or(|run| run.actor == dot.actor)
+            && self.subtotal.is_none_or(|subtotal| subtotal.actor == dot.actor)
     }
 }
 
 /// Whether the hash and the member of a subkey name a version of an entry that can exist.
 fn is_version_name(hash: u64, name: &[u8]) -> bool {
     let Some((member, tail)) = name.split_last_chunk::<VERSION_TAIL_BYTES>() else { return false };
-    let has_run = tail[8..16] != [0; 8];
+    let has_subtotal = tail[8..16] != [0; 8];
     let fits_part = match hash >> HASH_BITS {
-        0 | 2 => member.is_empty() && !has_run,
+        0 | 2 => member.is_empty() && !has_subtotal,
         // Only the marker of a purge names no renewed value.
-        1 => member.is_empty() && (has_run || tail[VERSION_TAIL_BYTES - 1] == 1),
-        3 => member.is_empty() && has_run,
+        1 => member.is_empty() && (has_subtotal || tail[VERSION_TAIL_BYTES - 1] == 1),
+        3 => member.is_empty() && has_subtotal,
         4 | 6 => true,
-        5 => !has_run,
+        5 => !has_subtotal,
         _ => false,
     };
     fits_part && member.len() <= MEMBER_BYTES_MAX && tail[VERSION_TAIL_BYTES - 1] <= 1
@@ -288,10 +295,12 @@ mod tests {
     #[test]
     fn the_encoding_and_the_hash_never_change() {
         let parent = Key::new("b", b"k").unwrap();
-        let key = Subkey::member(DataType::Hash, b"f").with_run(Dot::new(Actor::from_bits(2), 3));
+        let key =
+            Subkey::member(DataType::Hash, b"f").with_subtotal(Dot::new(Actor::from_bits(2), 3));
         let hash = member_hash(b"f");
-        let run = [[0, 0, 0, 0, 0, 0, 0, 2], [0, 0, 0, 0, 0, 0, 0, 3]].concat();
-        let expected = [b"\x81b\0\x01k\x02", &hash.to_be_bytes()[..], b"\0\x01f", &run].concat();
+        let subtotal = [[0, 0, 0, 0, 0, 0, 0, 2], [0, 0, 0, 0, 0, 0, 0, 3]].concat();
+        let expected =
+            [b"\x81b\0\x01k\x02", &hash.to_be_bytes()[..], b"\0\x01f", &subtotal].concat();
         assert_eq!(key.key(&parent).as_bytes(), expected);
         assert_eq!(hash, 1_080_193_566_874_438);
     }

@@ -1,8 +1,9 @@
 //! The TTL of a counter or a collection.
 //!
 //! Changing a TTL must not rewrite a million members, so it writes one *TTL record*. Each member
-//! and run also carries the deadline that its key had when it was written. A write that races with
-//! the expiry of its key therefore still expires, although the TTL record is deleted with the rest.
+//! and subtotal also carries the deadline that its key had when it was written. A write that races
+//! with the expiry of its key therefore still expires, although the TTL record is deleted with the
+//! rest.
 //!
 //! 1. A TTL record *reaches* a value if it began before the value's own deadline, and if the value
 //!    was written before the TTL record's end or was seen by its writer.
@@ -10,7 +11,7 @@
 //!
 //! The renewal of a plain value becomes a TTL record when it ends, if a late increment or `KEEPTTL`
 //! may need it. A node that has seen the renewal may begin a new counter without having seen that
-//! record. So it reaches only the runs whose [`base`](base_of) is that value.
+//! record. So it reaches only the subtotals whose [`base`](base_of) is that value.
 //!
 //! A TTL record is stored as a value with the key's TTL, whose bytes are [`TtlRecord::began`] as a
 //! little-endian u64. If it was a renewal, the dot of that follows.
@@ -29,11 +30,11 @@ pub struct TtlRecord {
     pub deadline: Option<u64>,
     /// The dots that its writer had seen.
     pub seen: DotSet,
-    /// If not 0, the record reaches only runs with this [`base`](base_of).
+    /// If not 0, the record reaches only subtotals with this [`base`](base_of).
     pub base: u128,
 }
 
-/// Names the plain value on top of which a run counts. It takes the place of the operation ID,
+/// Names the plain value on top of which a subtotal counts. It takes the place of the operation ID,
 /// which the values of subkeys do not need.
 pub fn base_of(plain: Dot) -> u128 {
     u128::from(plain.actor.bits()) << 64 | u128::from(plain.counter)
@@ -112,8 +113,8 @@ impl TtlRecords {
         TtlRecords(renewals.map(|(_, renewal)| TtlRecord::of_renewal(renewal)).collect())
     }
 
-    /// When a member or run expires that carries the deadline `own`. Its metadata is needed only if
-    /// a record has ended whose writer had not seen it.
+    /// When a member or subtotal expires that carries the deadline `own`. Its metadata is needed
+    /// only if a record has ended whose writer had not seen it.
     pub fn deadline_of(&self, dot: Dot, meta: Option<&Meta>, own: Option<u64>) -> Option<u64> {
         let reaching = self.0.iter().filter(|it| it.reaches(dot, meta, own));
         reaching.map(|it| it.deadline).reduce(later).unwrap_or(own)

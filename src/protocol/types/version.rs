@@ -9,14 +9,14 @@
 //! | hash, top 11 bits | the entry's [`Part`]: 0 plain, 1 renewals, 2 TTL record, 3 to 6 the types |
 //! | hash, other bits | the hash of the entry's member |
 //! | member | the entry's member, and then these fields in big-endian order |
-//! | run | the first dot of the entry's run, or the dot of the renewed value, or zeros |
+//! | subtotal | the first dot of the entry's subtotal, or the dot of the renewed value, or zeros |
 //! | stamp, dot | those of the write, with all bits inverted |
 //! | flag | u8: 1 for a *delete marker* |
 //!
 //! So the versions of an entry are adjacent, the newest first, and the entries are in the order of
 //! their own subkeys. The value of a version is the one that was written. A marker has only the
 //! metadata of its delete. A renewal has its context, and as bytes when it began and its deadline.
-//! A purge leaves a marker among the renewals, with a run of zeros.
+//! A purge leaves a marker among the renewals, with a subtotal of zeros.
 //!
 //! Invariant: the context in a version's metadata covers what its write has replaced. Not here:
 //! reading and pruning versions (`shard`).
@@ -44,7 +44,7 @@ pub enum Part {
     Renewals,
     /// The TTL record.
     TtlRecord,
-    /// A member or a run of this type.
+    /// A member or a subtotal of this type.
     Cells(DataType),
 }
 
@@ -76,18 +76,18 @@ pub struct Subject {
     hash: u64,
     /// The member, which is empty unless the part is a collection.
     pub member: Bytes,
-    /// The first dot of a run, or the dot of a renewed value.
-    pub run: Option<Dot>,
+    /// The first dot of a subtotal, or the dot of a renewed value.
+    pub subtotal: Option<Dot>,
 }
 
 impl Subject {
     /// The plain values of a key.
     pub const PLAIN: Subject =
-        Subject { part: Part::Plain, hash: 0, member: Bytes::new(), run: None };
+        Subject { part: Part::Plain, hash: 0, member: Bytes::new(), subtotal: None };
 
     /// The markers that purges leave. No value has this subject.
     pub const PURGES: Subject =
-        Subject { part: Part::Renewals, hash: 0, member: Bytes::new(), run: None };
+        Subject { part: Part::Renewals, hash: 0, member: Bytes::new(), subtotal: None };
 
     /// The values under a client's key or under one of its subkeys.
     pub fn of(key: &Key) -> Self {
@@ -100,18 +100,23 @@ impl Subject {
             }
         };
         let hash = subkey.hash & ((1 << HASH_BITS) - 1);
-        Subject { part, hash, member: Bytes::copy_from_slice(subkey.member), run: subkey.run }
+        Subject {
+            part,
+            hash,
+            member: Bytes::copy_from_slice(subkey.member),
+            subtotal: subkey.subtotal,
+        }
     }
 
     /// The renewals of a plain value.
     pub fn renewals_of(value: Dot) -> Self {
-        Subject { part: Part::Renewals, run: Some(value), ..Subject::PLAIN }
+        Subject { part: Part::Renewals, subtotal: Some(value), ..Subject::PLAIN }
     }
 
-    /// A position after all versions of a member and of its runs.
+    /// A position after all versions of a member and of its subtotals.
     pub fn after_cell(history: &Key, data_type: DataType, member: Bytes) -> Key {
-        let run = Some(Dot::new(Actor::from_bits(u64::MAX), u64::MAX));
-        Subject { part: Part::Cells(data_type), hash: member_hash(&member), member, run }
+        let subtotal = Some(Dot::new(Actor::from_bits(u64::MAX), u64::MAX));
+        Subject { part: Part::Cells(data_type), hash: member_hash(&member), member, subtotal }
             .end(history)
     }
 
@@ -122,7 +127,7 @@ impl Subject {
             Part::TtlRecord => Section::TtlRecord,
             Part::Cells(data_type) => Section::Cells(data_type),
         };
-        Subkey { section, hash: self.hash, member: &self.member, run: self.run }.key(key)
+        Subkey { section, hash: self.hash, member: &self.member, subtotal: self.subtotal }.key(key)
     }
 
     /// A position before the versions up to this stamp, and after all later ones.
@@ -136,13 +141,14 @@ impl Subject {
     }
 
     fn subkey(&self, history: &Key, write: [u64; 3], flag: u8) -> Key {
-        let run = self.run.map_or([0; 2], |run| [run.actor.bits(), run.counter]);
+        let subtotal =
+            self.subtotal.map_or([0; 2], |subtotal| [subtotal.actor.bits(), subtotal.counter]);
         let mut member = Vec::with_capacity(self.member.len() + VERSION_TAIL_BYTES);
         member.extend_from_slice(&self.member);
-        member.extend(run.into_iter().chain(write).flat_map(u64::to_be_bytes));
+        member.extend(subtotal.into_iter().chain(write).flat_map(u64::to_be_bytes));
         member.push(flag);
         let hash = self.part.number() << HASH_BITS | self.hash;
-        Subkey { section: Section::Versions, hash, member: &member, run: None }.key(history)
+        Subkey { section: Section::Versions, hash, member: &member, subtotal: None }.key(history)
     }
 }
 
@@ -170,7 +176,7 @@ impl VersionName {
             part: Part::of_number(subkey.hash >> HASH_BITS),
             hash: subkey.hash & ((1 << HASH_BITS) - 1),
             member: Bytes::copy_from_slice(member),
-            run: (number(1) > 0).then(|| Dot::new(Actor::from_bits(number(0)), number(1))),
+            subtotal: (number(1) > 0).then(|| Dot::new(Actor::from_bits(number(0)), number(1))),
         };
         let dot = Dot::new(Actor::from_bits(!number(3)), !number(4));
         Some(VersionName { subject, stamp: !number(2), dot, is_marker: flag == [1] })
@@ -266,11 +272,11 @@ mod tests {
         let field = Subkey::member(DataType::Hash, b"f");
         let subkeys = [
             Subkey::ttl_record(),
-            Subkey::member(DataType::String, b"").with_run(dot(1)),
+            Subkey::member(DataType::String, b"").with_subtotal(dot(1)),
             field,
-            field.with_run(dot(1)),
+            field.with_subtotal(dot(1)),
             Subkey::member(DataType::Set, b"m"),
-            Subkey::member(DataType::SortedSet, b"m").with_run(dot(1)),
+            Subkey::member(DataType::SortedSet, b"m").with_subtotal(dot(1)),
         ];
         let mut subjects = vec![Subject::PLAIN, Subject::renewals_of(dot(1))];
         for stored in subkeys.map(|it| it.key(&key)) {

@@ -99,7 +99,7 @@ pub use requests::options::{
 };
 pub use requests::policy::Consistency;
 pub use requests::read::Read;
-pub use requests::receipt::{Receipt, SeenRun};
+pub use requests::receipt::{Receipt, SeenSubtotal};
 pub use requests::renew::{Conditions, Renew};
 pub use requests::version::{BadVersion, KeyState, ShownValue, Version};
 pub use requests::watch::{Blocked, WAIT_MS_MAX, Watch, Watched};

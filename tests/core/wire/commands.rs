@@ -17,7 +17,7 @@ use ringdove_protocol::types::{
 use ringdove_protocol::wire::{
     Action, Ballot, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, Conditions, Expiry,
     FailureReason, Get, Increment, Level, Mark, Member, Message, Operation, Payload, Receipt,
-    Request, Response, Results, ScoreConditions, SeenRun, WriteBatch,
+    Request, Response, Results, ScoreConditions, SeenSubtotal, WriteBatch,
 };
 
 use super::random::{bytes, delta, dot, key, level, set, value};
@@ -46,14 +46,14 @@ fn members(content: impl Strategy<Value = Content>) -> impl Strategy<Value = Vec
 
 fn receipt() -> impl Strategy<Value = Box<Receipt>> {
     let total = prop_oneof![decimal().prop_map(Amount::Decimal), score().prop_map(Amount::Score)];
-    let run = (dot(), any::<u64>(), total).prop_map(|(id, counter, total)| SeenRun {
+    let subtotal = (dot(), any::<u64>(), total).prop_map(|(id, counter, total)| SeenSubtotal {
         id,
         counter,
         total,
     });
-    (select(DataType::ALL.to_vec()), any::<(u64, Option<u64>)>(), bytes(400), vec(run, 0..20))
-        .prop_map(|(data_type, (cursor, next), context, runs)| {
-            Box::new(Receipt { data_type, cursor, next, context, runs })
+    (select(DataType::ALL.to_vec()), any::<(u64, Option<u64>)>(), bytes(400), vec(subtotal, 0..20))
+        .prop_map(|(data_type, (cursor, next), context, subtotals)| {
+            Box::new(Receipt { data_type, cursor, next, context, runs: subtotals })
         })
 }
 
@@ -241,15 +241,17 @@ fn result() -> impl Strategy<Value = CommandResult> {
 
 /// A key, or one of its subkeys of any form.
 fn stored_key(parent: Key) -> impl Strategy<Value = Key> {
-    (collection(), bytes(20), dot(), 0..5_usize).prop_map(move |(data_type, member, run, form)| {
-        let subkeys = [
-            Subkey::ttl_record(),
-            Subkey::member(data_type, &member),
-            Subkey::member(Hash, &member).with_run(run),
-            Subkey::member(DataType::String, b"").with_run(run),
-        ];
-        subkeys.get(form).map_or(parent.clone(), |subkey| subkey.key(&parent))
-    })
+    (collection(), bytes(20), dot(), 0..5_usize).prop_map(
+        move |(data_type, member, subtotal, form)| {
+            let subkeys = [
+                Subkey::ttl_record(),
+                Subkey::member(data_type, &member),
+                Subkey::member(Hash, &member).with_subtotal(subtotal),
+                Subkey::member(DataType::String, b"").with_subtotal(subtotal),
+            ];
+            subkeys.get(form).map_or(parent.clone(), |subkey| subkey.key(&parent))
+        },
+    )
 }
 
 fn write_batch() -> impl Strategy<Value = WriteBatch> {

@@ -67,7 +67,7 @@ fn writes_that_a_rename_has_not_read_stay_at_the_source() {
         ("HINCRBY a f 4", "HDEL a f; HINCRBY a f 1", "HVALS", "1; 4"),
         ("ZINCRBY a 1.5 m; ZADD a 9 n", "ZINCRBY a 2 m", "ZSCAN", "0 2 m; 0 1.5 9 m n"),
     ];
-    // A run is the renamer's own if it was begun through the same node.
+    // A subtotal is the renamer's own if it was begun through the same node.
     for (node, at) in [(0, COPY), (1, DELETE)] {
         let mut redis = Redis::to(cluster.addrs[node]);
         for (before, meanwhile, read, expected) in cases {

@@ -6,8 +6,8 @@ use ringdove::key::Key;
 use ringdove_protocol::causality::{Actor, Dot, DotSet, Meta, RetiredActors, Value};
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::types::{
-    Amount, Cell, Content, DataType, Decimal, Precedence, Run, RunState, Score, Subkey, TtlRecord,
-    TtlRecords, encode_member, parse_integer,
+    Amount, Cell, Content, DataType, Decimal, Precedence, Score, Subkey, Subtotal, SubtotalState,
+    TtlRecord, TtlRecords, encode_member, parse_integer,
 };
 use ringdove_protocol::wire::Mark;
 
@@ -17,7 +17,7 @@ pub(crate) fn check(bytes: &[u8]) {
     check_subkey(bytes);
     check_numbers(bytes);
     let value = value(Bytes::copy_from_slice(bytes));
-    check_run(&value);
+    check_subtotal(&value);
     if let Ok(mark) = Mark::decode(&value.bytes) {
         assert_eq!(Mark::decode(&mark.encode()), Ok(mark));
     }
@@ -60,20 +60,22 @@ fn check_numbers(text: &[u8]) {
     }
 }
 
-/// Checks that a run shows the same after it was written again, and nothing after a reset.
-fn check_run(stored: &Value) {
+/// Checks that a subtotal shows the same after it was written again, and nothing after a reset.
+fn check_subtotal(stored: &Value) {
     let bytes = &stored.bytes;
-    let Ok(state) = memory::fixed(bytes.len(), || RunState::decode(bytes)) else { return };
-    let join = |writer, bytes| Run::join(dot(1), vec![(dot(writer), value(bytes))]).expect("a run");
-    let run = join(1, bytes.clone());
-    assert_eq!(join(1, state.encode()).state.total, run.state.total);
-    let floor = join(2, run.floor(0).encode());
+    let Ok(state) = memory::fixed(bytes.len(), || SubtotalState::decode(bytes)) else { return };
+    let join = |writer, bytes| {
+        Subtotal::join(dot(1), vec![(dot(writer), value(bytes))]).expect("a subtotal")
+    };
+    let subtotal = join(1, bytes.clone());
+    assert_eq!(join(1, state.encode()).state.total, subtotal.state.total);
+    let floor = join(2, subtotal.floor(0).encode());
     for data_type in [DataType::String, DataType::SortedSet] {
-        let content = |run: &Run| {
-            let cell = Cell { data_type, values: Vec::new(), runs: vec![run.clone()] };
+        let content = |subtotal: &Subtotal| {
+            let cell = Cell { data_type, values: Vec::new(), subtotals: vec![subtotal.clone()] };
             cell.content(&RetiredActors::NONE)
         };
-        assert!(content(&run).is_some() && content(&floor).is_none());
+        assert!(content(&subtotal).is_some() && content(&floor).is_none());
     }
 }
 
@@ -81,7 +83,7 @@ fn check_run(stored: &Value) {
 fn check_member(stored: &Value) {
     for data_type in [DataType::Hash, DataType::SortedSet] {
         let content = |value: Value| {
-            let cell = Cell { data_type, values: vec![(dot(1), value)], runs: Vec::new() };
+            let cell = Cell { data_type, values: vec![(dot(1), value)], subtotals: Vec::new() };
             cell.content(&RetiredActors::NONE).expect("a member with a value exists")
         };
         let shown = content(stored.clone());
@@ -92,9 +94,9 @@ fn check_member(stored: &Value) {
 pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let parent = Key::new("cart", b"ann").expect("a short key");
     let field = Subkey::member(DataType::Hash, b"tea");
-    let subkeys = [Subkey::ttl_record(), field, field.with_run(dot(1))];
+    let subkeys = [Subkey::ttl_record(), field, field.with_subtotal(dot(1))];
     let (five, score) = (Amount::Decimal(5.into()), Score::new(1.5).expect("a number"));
-    let full = RunState {
+    let full = SubtotalState {
         total: five,
         floor_counter: 3,
         floor: five,
@@ -105,7 +107,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     };
     let values = [
         full.encode(),
-        RunState { total: Amount::Score(score), ..RunState::NEW }.encode(),
+        SubtotalState { total: Amount::Score(score), ..SubtotalState::NEW }.encode(),
         encode_member(&Content::Score(score), Precedence::Greatest),
         TtlRecords::default().next(1_700_000_000_000),
     ];

@@ -19,7 +19,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::types::{Content, DataType, Decimal, Score};
 use ringdove_protocol::wire::{Increment, Level, Options, Version};
 
-use crate::history::{Outcome, RunKey};
+use crate::history::{Outcome, WorkloadKey};
 
 /// The request number of the first call. Plain operations count their requests from 1.
 pub(crate) const FIRST_REQUEST: u64 = 1 << 40;
@@ -38,7 +38,7 @@ pub(crate) type CallId = usize;
 /// A key that takes commands.
 #[derive(Debug)]
 pub(crate) struct TypedKey {
-    pub(crate) at: RunKey,
+    pub(crate) at: WorkloadKey,
     /// The type of each cell, in the order of [`DataType::ALL`].
     pub(crate) types: Vec<DataType>,
     /// How many digits an amount has after the point. Those of a score are binary, so that its sums

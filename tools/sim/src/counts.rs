@@ -276,7 +276,8 @@ counts! {
     held_frames "frames that waited for the disk",
     /// Indexes that were made anew from their log.
     index_rebuilds "rebuilds of an index",
-    /// Keys with several runs of folded actors in one cell, which increments then had to shrink.
+    /// Keys with several subtotals of folded actors in one cell, which increments then had to
+    /// shrink.
     bloated_counters "counters shrunk",
     /// Histories in which replica sets changed.
     moving_runs "histories with ring changes",

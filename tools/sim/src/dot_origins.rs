@@ -22,7 +22,7 @@ use ringdove_protocol::wire::{
 };
 
 use crate::batched::requests_in;
-use crate::history::{Basis, History, Kind, Op, OpId, RunKey};
+use crate::history::{Basis, History, Kind, Op, OpId, WorkloadKey};
 use crate::node::Node;
 use crate::observer::{Observer, OverwriteContext};
 
@@ -88,7 +88,7 @@ pub(crate) struct KeySnapshot {
 
 impl KeySnapshot {
     fn of(history: &History, shard: &Shard, key: usize) -> Self {
-        let RunKey { key: name, slot, .. } = &history.keys[key];
+        let WorkloadKey { key: name, slot, .. } = &history.keys[key];
         let entry = shard.store().entry(*slot, name);
         let visible = entry.iter().flat_map(|entry| entry.dots()).collect();
         let residual = entry.map(|entry| entry.residual().clone()).unwrap_or_default();

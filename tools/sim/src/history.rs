@@ -27,7 +27,7 @@ impl fmt::Display for OpId {
 
 /// A key of the run, with its position on the ring.
 #[derive(Debug, Clone)]
-pub(crate) struct RunKey {
+pub(crate) struct WorkloadKey {
     /// The key.
     pub(crate) key: Key,
     /// The key as text, as it appears inside its values.
@@ -250,7 +250,7 @@ impl Op {
 #[derive(Debug, Default)]
 pub(crate) struct History {
     /// The keys of the run.
-    pub(crate) keys: Vec<RunKey>,
+    pub(crate) keys: Vec<WorkloadKey>,
     /// The operations, by number.
     pub(crate) ops: Vec<Op>,
     /// The changes of the ring that pass promises on or end them, oldest first.

@@ -17,7 +17,7 @@ use crate::calls::TypedKey;
 use crate::checkers::Violation;
 use crate::checkers::snapshots::SeenVersion;
 use crate::counts::Counts;
-use crate::history::{History, OpId, RunKey};
+use crate::history::{History, OpId, WorkloadKey};
 use crate::renewals::Observed;
 
 /// The event that a dot names.
@@ -57,7 +57,7 @@ pub(crate) struct Observer {
 
 impl Observer {
     /// The observer of a run with these counters and collections, and this lease.
-    pub(crate) fn new(typed_keys: &[TypedKey], lease: Option<&RunKey>) -> Self {
+    pub(crate) fn new(typed_keys: &[TypedKey], lease: Option<&WorkloadKey>) -> Self {
         let typed_keys = typed_keys.iter().map(|key| &key.at).chain(lease);
         let typed_keys = typed_keys.map(|at| at.key.clone()).collect();
         Observer { typed_keys, ..Observer::default() }

@@ -21,7 +21,7 @@ use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{Content, Frame, encode};
 
 use crate::calls::TypedKey;
-use crate::history::RunKey;
+use crate::history::WorkloadKey;
 use crate::machines;
 use crate::mix::{KEYS_PER_SLOT_MAX, Mix, Workload};
 use crate::network::Network;
@@ -35,17 +35,17 @@ const NAMES: u32 = 100_000;
 const CLOCKS_APART_MS: u64 = 3_000;
 
 /// The slots that have [`KEYS_PER_SLOT_MAX`] of the tried names, each with those keys.
-fn crowded_slots() -> &'static Vec<Vec<RunKey>> {
-    static SLOTS: OnceLock<Vec<Vec<RunKey>>> = OnceLock::new();
+fn crowded_slots() -> &'static Vec<Vec<WorkloadKey>> {
+    static SLOTS: OnceLock<Vec<Vec<WorkloadKey>>> = OnceLock::new();
     SLOTS.get_or_init(|| {
-        let mut slots: BTreeMap<Slot, Vec<RunKey>> = BTreeMap::new();
+        let mut slots: BTreeMap<Slot, Vec<WorkloadKey>> = BTreeMap::new();
         for number in 0..NAMES {
             let name = format!("k{number}");
             let key = Key::new(DEFAULT_BUCKET, name.as_bytes()).expect("a key");
             let token = Token::of(&key);
             let places = slots.entry(token.slot()).or_default();
             if places.len() < KEYS_PER_SLOT_MAX {
-                places.push(RunKey { key, name, token, slot: token.slot() });
+                places.push(WorkloadKey { key, name, token, slot: token.slot() });
             }
         }
         slots.into_values().filter(|places| places.len() == KEYS_PER_SLOT_MAX).collect()
@@ -53,11 +53,11 @@ fn crowded_slots() -> &'static Vec<Vec<RunKey>> {
 }
 
 /// Draws the keys of a run. Several lie in the same slot, so that they share its clock.
-pub(crate) fn keys(seed: u64, workload: &Workload) -> Vec<RunKey> {
+pub(crate) fn keys(seed: u64, workload: &Workload) -> Vec<WorkloadKey> {
     assert!(workload.keys_per_slot <= KEYS_PER_SLOT_MAX, "so many names are known per slot");
     let rng = &mut SimRng::new(seed, "keys");
     let crowded = crowded_slots();
-    let mut keys: Vec<RunKey> = Vec::new();
+    let mut keys: Vec<WorkloadKey> = Vec::new();
     while keys.len() < workload.slots * workload.keys_per_slot {
         let places = &crowded[rng.index(crowded.len())];
         if keys.iter().all(|place| place.slot != places[0].slot) {
@@ -74,7 +74,7 @@ pub(crate) fn typed_keys(seed: u64, mix: &Mix) -> Vec<TypedKey> {
     let cells = |data_type: &DataType| {
         vec![*data_type; if *data_type == DataType::String { 1 } else { commands.members }]
     };
-    let typed = |(at, types): (RunKey, &Vec<DataType>)| {
+    let typed = |(at, types): (WorkloadKey, &Vec<DataType>)| {
         let types = Vec::from_iter(types.iter().flat_map(cells));
         TypedKey { at, amounts: vec![Vec::new(); types.len()], types, places: commands.places }
     };
@@ -82,7 +82,7 @@ pub(crate) fn typed_keys(seed: u64, mix: &Mix) -> Vec<TypedKey> {
 }
 
 /// The lease of a run that has one. It is in the same slot.
-pub(crate) fn lease_key(seed: u64, mix: &Mix) -> Option<RunKey> {
+pub(crate) fn lease_key(seed: u64, mix: &Mix) -> Option<WorkloadKey> {
     mix.commands.as_ref().filter(|commands| commands.holders > 0)?;
     keys(seed, &Workload { keys_per_slot: KEYS_PER_SLOT_MAX, ..mix.workload.clone() }).pop()
 }

@@ -235,12 +235,14 @@ fn brief_peer_message(message: &PeerMessage) -> String {
     }
 }
 
-/// A key, with the member and the run if it is a subkey.
+/// A key, with the member and the subtotal if it is a subkey.
 fn subkey(key: &Key) -> String {
-    let Some(Subkey { section, member, run, .. }) = Subkey::of(key) else { return key.to_string() };
-    let run = run.map_or(String::new(), |run| format!("/{run}"));
+    let Some(Subkey { section, member, subtotal, .. }) = Subkey::of(key) else {
+        return key.to_string();
+    };
+    let subtotal = subtotal.map_or(String::new(), |subtotal| format!("/{subtotal}"));
     let member = if section == Section::TtlRecord { b"ttl" } else { member };
-    format!("{key}/{}{run}", member.escape_ascii())
+    format!("{key}/{}{subtotal}", member.escape_ascii())
 }
 
 fn dots(dots: &[ringdove_protocol::causality::Dot]) -> String {

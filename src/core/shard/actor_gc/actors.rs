@@ -94,7 +94,7 @@ impl Core {
     pub(in crate::shard) fn retire_if_needed(&mut self, view: &View) {
         let own = Actor::new(view.me.0, self.actor_nonce);
         let fenced = self.is_retired(own) || self.is_retired(own.serial());
-        self.discard_abandoned_runs(view);
+        self.discard_abandoned_subtotals(view);
         let discarded = self.counters.take_discarded();
         let gaps = self.counters.gaps(|slot| self.store.clock(slot).base(own));
         // In a slot of which this node is not a replica, it normally lacks its own dots, because
@@ -142,33 +142,36 @@ impl Core {
         }
     }
 
-    /// Notes whether a slot that is about to be dropped has runs of this shard's actor.
-    pub(in crate::shard) fn note_abandoned_runs(&mut self, slot: Slot) {
+    /// Notes whether a slot that is about to be dropped has subtotals of this shard's actor.
+    pub(in crate::shard) fn note_abandoned_subtotals(&mut self, slot: Slot) {
         let is_own = |key: &Key| {
-            Subkey::of(key).and_then(|it| it.run).is_some_and(|run| self.writes_as(run.actor))
+            Subkey::of(key)
+                .and_then(|it| it.subtotal)
+                .is_some_and(|subtotal| self.writes_as(subtotal.actor))
         };
         let has_own = self.store.has_collections(slot)
             && self.store.walk(slot, None).any(|((_, key), _)| is_own(&key));
-        // A run that was deleted here comes back as a void one if a floor arrives late.
-        if self.slots_with_runs.remove(&slot) || has_own {
-            self.abandoned_runs.insert(slot);
+        // A subtotal that was deleted here comes back as a void one if a floor arrives late.
+        if self.slots_with_subtotals.remove(&slot) || has_own {
+            self.abandoned_subtotals.insert(slot);
         }
     }
 
-    /// Gives up the dots of the slots in which this actor has abandoned runs, so that it is
-    /// retired. Other replicas can delete such runs only once their actor is folded. This waits for
-    /// the end of the rebalancing, so that it happens once and not for each partition.
-    fn discard_abandoned_runs(&mut self, view: &View) {
+    /// Gives up the dots of the slots in which this actor has abandoned subtotals, so that it is
+    /// retired. Other replicas can delete such subtotals only once their actor is folded. This
+    /// waits for the end of the rebalancing, so that it happens once and not for each partition.
+    fn discard_abandoned_subtotals(&mut self, view: &View) {
         // An earlier process with this actor ID may have dropped slots, and has left no record of
-        // their runs. A shard without counters and collections is unlikely to have had any.
+        // their subtotals. A shard without counters and collections is unlikely to have had any.
         if self.view.is_none() && self.store.occupied().any(|it| self.store.has_collections(it)) {
             let written = self.counters.reached().map(|(slot, _)| slot);
-            self.abandoned_runs.extend(written.filter(|slot| self.store.clock(*slot).is_empty()));
+            self.abandoned_subtotals
+                .extend(written.filter(|slot| self.store.clock(*slot).is_empty()));
         }
         let is_at_rest =
             || view.ring.partitions.iter().all(|it| it.change.is_none() && it.goal.is_none());
-        if !self.abandoned_runs.is_empty() && is_at_rest() {
-            for slot in std::mem::take(&mut self.abandoned_runs) {
+        if !self.abandoned_subtotals.is_empty() && is_at_rest() {
+            for slot in std::mem::take(&mut self.abandoned_subtotals) {
                 self.counters.note_discarded(slot);
             }
         }
@@ -191,8 +194,8 @@ impl Core {
         if self.actor_nonce == self.config.actor_nonce {
             self.retired_counters = Some(before);
         }
-        self.slots_with_runs.clear();
-        self.abandoned_runs.clear();
+        self.slots_with_subtotals.clear();
+        self.abandoned_subtotals.clear();
         self.decided.clear();
         self.actor_nonce = new.nonce();
         self.metrics.retired += 1;

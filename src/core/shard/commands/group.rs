@@ -41,9 +41,9 @@ pub(super) struct Job {
 }
 
 impl Job {
-    /// Whether it is the background sweep's request to delete counter runs.
-    pub(super) fn sweeps_runs(&self) -> bool {
-        matches!(&self.request.form, ReplyForm::Sweep(runs) if !runs.is_empty())
+    /// Whether it is the background sweep's request to delete subtotals.
+    pub(super) fn sweeps_subtotals(&self) -> bool {
+        matches!(&self.request.form, ReplyForm::Sweep(subtotals) if !subtotals.is_empty())
     }
 
     /// The token of the request's key, given that of its group.

@@ -45,7 +45,7 @@ enum Expired {
     Delete,
 }
 
-/// The state of one run over a group's requests.
+/// The state of one pass over a group's requests.
 #[derive(Default)]
 struct Round {
     draft: Draft,
@@ -79,7 +79,7 @@ impl Coordinator<'_> {
         if let Some(stable) = group.stabilises.take() {
             self.note_stable(slot, stable);
         }
-        // An actor may continue its runs only on a copy that has all of its dots.
+        // An actor may continue its subtotals only on a copy that has all of its dots.
         if self.core.lacks_own_dots(slot) {
             self.core.retire_if_dots_are_lost();
         }
@@ -149,7 +149,7 @@ impl Coordinator<'_> {
         let options = group.terms.options;
         let (level, options) = match (group.terms.write, &job.request.form) {
             (Some(write), _) => (write, options),
-            (None, ReplyForm::Sweep(runs)) if !runs.is_empty() => {
+            (None, ReplyForm::Sweep(subtotals)) if !subtotals.is_empty() => {
                 ((Level::One, true), Options::NONE)
             }
             (None, _) => ((Level::Quorum, true), Options::NONE.with_local(options.local)),
@@ -248,7 +248,7 @@ impl Coordinator<'_> {
             is_read_and_write: group.terms.is_read_and_write,
             has_majority: group.survey.is_majority,
             has_asked_majority: group.asks_majority,
-            only_hides: job.sweeps_runs() || job.hides_expired,
+            only_hides: job.sweeps_subtotals() || job.hides_expired,
         };
         let view = self.core.view.as_ref().expect("admitted only with a ring");
         let in_doubt = Ending::Failed(FailureReason::ExpiryInDoubt);
@@ -278,7 +278,7 @@ impl Coordinator<'_> {
         round: &mut Round,
         expired: Expired,
     ) -> Result<Expired, Ending> {
-        let must_write = group.terms.write.is_some() || job.sweeps_runs();
+        let must_write = group.terms.write.is_some() || job.sweeps_subtotals();
         if !must_write && expired != Expired::Delete {
             return Ok(expired);
         }
@@ -319,7 +319,9 @@ impl Coordinator<'_> {
                 return Ok(());
             }
             match (&request.form, expired) {
-                (ReplyForm::Sweep(runs), _) if !runs.is_empty() => execution.delete_void_runs(runs),
+                (ReplyForm::Sweep(subtotals), _) if !subtotals.is_empty() => {
+                    execution.delete_void_subtotals(subtotals)
+                }
                 (_, Expired::Delete) => execution.delete_expired(progress)?,
                 (_, Expired::Hide) => execution.hide_expired()?,
                 (_, Expired::Nothing) => {}

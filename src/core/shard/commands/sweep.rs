@@ -2,9 +2,9 @@
 //!
 //! - Keys that have expired are deleted after a survey (`shared_survey`). It asks all replicas if it
 //!   can, because only then may the TTL record go too (`execution::expiry`).
-//! - Void runs are deleted by their actor, or by any replica once that actor is folded.
-//! - A node that has dropped a slot with runs of its own retires its actor ID, because it can no
-//!   longer delete them.
+//! - Void subtotals are deleted by their actor, or by any replica once that actor is folded.
+//! - A node that has dropped a slot with subtotals of its own retires its actor ID, because it can
+//!   no longer delete them.
 //! - Residual contexts that the copy of a large collection has left are stripped, and discarded
 //!   orders are freed.
 //!
@@ -33,7 +33,7 @@ use crate::storage::{Due, Position};
 const SWEEPS_IN_FLIGHT_MAX: usize = 128;
 /// The same with the sweeps that writes have earned.
 const EARNED_IN_FLIGHT_MAX: usize = 2_048;
-/// The pause between two steps, and between two passes over all keys and runs.
+/// The pause between two steps, and between two passes over all keys and subtotals.
 const STEP_PAUSE: Duration = Duration::from_millis(2);
 const PASS_PAUSE: Duration = Duration::from_secs(1);
 /// The longest wait for a deadline, because the node's wall clock may be set meanwhile.
@@ -48,7 +48,7 @@ const QUORUM_ONLY_MIN: Duration = Duration::from_millis(1500);
 #[derive(Debug)]
 enum Cursor {
     Expired(Option<Due>),
-    VoidRuns(Option<Position>),
+    VoidSubtotals(Option<Position>),
 }
 
 /// The state of the background work.
@@ -58,7 +58,7 @@ pub(in crate::shard) struct Sweeper {
     cursor: Option<Cursor>,
     /// When the pass last turned to the expired keys.
     expiring_since: Duration,
-    /// Where it goes on with them after the void runs, if it has left them unfinished.
+    /// Where it goes on with them after the void subtotals, if it has left them unfinished.
     interrupted_at: Option<Due>,
     /// When the next step of a pass may come.
     next_pass_step: Duration,
@@ -101,7 +101,7 @@ impl Sweeper {
         self.in_flight.len() < most
     }
 
-    /// How many keys or runs a step looks at.
+    /// How many keys or subtotals a step looks at.
     fn keys_per_step(&self, core: &Core) -> usize {
         core.config.members_per_step.max(self.earned(core))
     }
@@ -111,7 +111,7 @@ impl Sweeper {
         if !self.has_room(core) {
             return None;
         }
-        if self.cursor.is_some() || core.store.void_runs(None).next().is_some() {
+        if self.cursor.is_some() || core.store.void_subtotals(None).next().is_some() {
             return Some(self.next_pass_step);
         }
         let wait = Duration::from_millis(
@@ -120,13 +120,13 @@ impl Sweeper {
         Some(self.next_pass_step.max(core.now.elapsed + wait.min(SLEEP_MAX)))
     }
 
-    /// Where the next step begins. Other replicas leave void runs as they delete expired keys, and
-    /// those take memory. So they must not wait for the end of a mass expiry.
+    /// Where the next step begins. Other replicas leave void subtotals as they delete expired keys,
+    /// and those take memory. So they must not wait for the end of a mass expiry.
     fn take_cursor(&mut self, now: Duration) -> Cursor {
         match self.cursor.take() {
             Some(Cursor::Expired(Some(after))) if now >= self.expiring_since + PASS_PAUSE => {
                 self.interrupted_at = Some(after);
-                Cursor::VoidRuns(None)
+                Cursor::VoidSubtotals(None)
             }
             Some(cursor) => cursor,
             None => {
@@ -167,9 +167,9 @@ impl Coordinator<'_> {
         if self.state.sweeper.next_pass(self.core).is_some_and(|due| due <= now) {
             let cursor = match self.state.sweeper.take_cursor(now) {
                 Cursor::Expired(after) => Some(self.sweep_expired(after)),
-                Cursor::VoidRuns(after) => {
-                    self.sweep_void_runs(after).or_else(|| self.state.sweeper.resume_expired(now))
-                }
+                Cursor::VoidSubtotals(after) => self
+                    .sweep_void_subtotals(after)
+                    .or_else(|| self.state.sweeper.resume_expired(now)),
             };
             self.state.sweeper.next_pass_step =
                 now + if cursor.is_some() { STEP_PAUSE } else { PASS_PAUSE };
@@ -183,7 +183,7 @@ impl Coordinator<'_> {
         for _ in 0..self.state.sweeper.keys_per_step(self.core) {
             let next = self.core.store.due_collections(after.as_ref()).next();
             let Some(due) = next.filter(|(at, _)| *at <= self.core.now.wall_ms).cloned() else {
-                return Cursor::VoidRuns(None);
+                return Cursor::VoidSubtotals(None);
             };
             let (at, (token, key)) = after.insert(due).clone();
             // A majority has nothing to do about a key that is only a TTL record.
@@ -218,18 +218,20 @@ impl Coordinator<'_> {
         if may_ask_all && self.reaches_all(token.slot()) { Level::All } else { Level::Quorum }
     }
 
-    fn sweep_void_runs(&mut self, after: Option<Position>) -> Option<Cursor> {
+    fn sweep_void_subtotals(&mut self, after: Option<Position>) -> Option<Cursor> {
         let most = self.state.sweeper.keys_per_step(self.core);
-        let runs = self.core.store.void_runs(after.as_ref()).take(most);
-        let runs = Vec::from_iter(runs.cloned());
+        let subtotals = self.core.store.void_subtotals(after.as_ref()).take(most);
+        let subtotals = Vec::from_iter(subtotals.cloned());
         let mut last = None;
-        for of_key in runs.chunk_by(|a, b| a.0 == b.0 && a.1.parts() == b.1.parts()) {
+        for of_key in subtotals.chunk_by(|a, b| a.0 == b.0 && a.1.parts() == b.1.parts()) {
             let (token, first) = &of_key[0];
             let clock = self.core.store.clock(token.slot());
             let has_ended = |key: &&Key| {
-                let actor =
-                    Subkey::of(key).and_then(|it| it.run).expect("the subkey of a run").actor;
-                self.core.can_end_runs_of(actor, token.slot())
+                let actor = Subkey::of(key)
+                    .and_then(|it| it.subtotal)
+                    .expect("the subkey of a subtotal")
+                    .actor;
+                self.core.can_end_subtotals_of(actor, token.slot())
                     || clock.covers_all_of(actor)
                     || !holds(Rule::FloorStays)
             };
@@ -239,28 +241,28 @@ impl Coordinator<'_> {
                 self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
             // The rest of a large key waits for its previous batch, and not for the next pass.
             if is_replica && !ended.is_empty() && self.state.sweeper.in_flight.contains(token) {
-                return Some(Cursor::VoidRuns(last.or(after)));
+                return Some(Cursor::VoidSubtotals(last.or(after)));
             }
             last = of_key.last().cloned();
             if is_replica && !ended.is_empty() && !self.begin_sweep(*token, first.parent(), ended) {
                 break;
             }
         }
-        last.map(|last| Cursor::VoidRuns(Some(last)))
+        last.map(|last| Cursor::VoidSubtotals(Some(last)))
     }
 
-    /// Deletes a key's void `runs`, or else what has expired. Returns whether there is room for
-    /// another sweep.
-    fn begin_sweep(&mut self, token: Token, key: Key, runs: Vec<Key>) -> bool {
+    /// Deletes a key's void `subtotals`, or else what has expired. Returns whether there is room
+    /// for another sweep.
+    fn begin_sweep(&mut self, token: Token, key: Key, subtotals: Vec<Key>) -> bool {
         if self.state.sweeper.in_flight.insert(token) {
             self.state.sweeper.credit.spend(self.core.store.collection_deadlines_added(), 1);
-            // A void run stays void whatever other replicas have, so they need not be asked.
-            let survey = (!runs.is_empty())
+            // A void subtotal stays void whatever other replicas have, so they need not be asked.
+            let survey = (!subtotals.is_empty())
                 .then(|| Survey { began_ms: self.core.now.wall_ms, ..Survey::default() });
             let deadline = self.core.now.elapsed + self.core.config.timeout_default;
             let level = self.level_of_sweep(token);
-            let writer = if runs.is_empty() { EXPIRY_WRITER } else { REPAIR_WRITER };
-            let to = (ReplyTo::Sweeper, ReplyForm::Sweep(runs));
+            let writer = if subtotals.is_empty() { EXPIRY_WRITER } else { REPAIR_WRITER };
+            let to = (ReplyTo::Sweeper, ReplyForm::Sweep(subtotals));
             let mut request =
                 TypedRequest::reading(to, key, Vec::new(), (level, Options::NONE), deadline);
             // By the name, a revert tells these deletes from those of clients.

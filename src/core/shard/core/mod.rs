@@ -99,10 +99,10 @@ pub(super) struct Core {
     /// The IDs of the requests that wait for a change, by the receivers of their answers.
     pub(super) waits: BTreeMap<ReplyTo, u64>,
     pub(super) client_routes: ClientRoutes,
-    /// The slots in which this shard's actor has begun a run since the process started.
-    pub(super) slots_with_runs: BTreeSet<Slot>,
-    /// The dropped slots in which this shard's actor has runs.
-    pub(super) abandoned_runs: BTreeSet<Slot>,
+    /// The slots in which this shard's actor has begun a subtotal since the process started.
+    pub(super) slots_with_subtotals: BTreeSet<Slot>,
+    /// The dropped slots in which this shard's actor has subtotals.
+    pub(super) abandoned_subtotals: BTreeSet<Slot>,
     /// The slots that may have marks of serial operations, and when those last changed.
     pub(super) marked: BTreeMap<Slot, Duration>,
     /// The slots that may have an intent or a commit record.
@@ -192,8 +192,8 @@ impl Core {
             notifications: notifications::Notifications::default(),
             waits: BTreeMap::new(),
             client_routes: ClientRoutes::default(),
-            slots_with_runs: BTreeSet::new(),
-            abandoned_runs: BTreeSet::new(),
+            slots_with_subtotals: BTreeSet::new(),
+            abandoned_subtotals: BTreeSet::new(),
             marked: marked_slots(&store),
             in_transactions: slots_in_transactions(&store),
             versions_added: 0,

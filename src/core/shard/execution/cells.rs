@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ringdove_protocol::causality::{Delta, Dot, DotSet, Entry, Meta, Value, ValueRef};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::{
-    Authorship, Cell, Content, DataType, Run, Section, Subkey, base_of, list, versions_of,
+    Authorship, Cell, Content, DataType, Section, Subkey, Subtotal, base_of, list, versions_of,
 };
 use ringdove_protocol::wire::{CommandError, StoredLease};
 
@@ -23,7 +23,7 @@ pub(super) struct StoredCell {
     /// The key of the member's entry. For a string it is the client's key.
     pub(super) key: Key,
     pub(super) entry: Entry<ValuePointer>,
-    pub(super) runs: Vec<(Key, Entry<ValuePointer>)>,
+    pub(super) subtotals: Vec<(Key, Entry<ValuePointer>)>,
 }
 
 /// A cell that a pass over the subkeys has come to.
@@ -103,13 +103,17 @@ impl Execution<'_> {
         Stop::Unreadable(dot)
     }
 
-    /// Reads and joins the values of a run.
-    pub(super) fn run_at(&mut self, key: &Key, entry: &Entry<ValuePointer>) -> Result<Run, Stop> {
-        let id = Subkey::of(key).and_then(|it| it.run).expect("the subkey of a run");
+    /// Reads and joins the values of a subtotal.
+    pub(super) fn subtotal_at(
+        &mut self,
+        key: &Key,
+        entry: &Entry<ValuePointer>,
+    ) -> Result<Subtotal, Stop> {
+        let id = Subkey::of(key).and_then(|it| it.subtotal).expect("the subkey of a subtotal");
         let values = self.read(key, entry, |_, _| true)?;
-        let mut run = Run::join(id, values).map_err(Stop::Unreadable)?;
-        run.latest.take_if(|(dot, _)| !self.shows(key, *dot));
-        Ok(run)
+        let mut subtotal = Subtotal::join(id, values).map_err(Stop::Unreadable)?;
+        subtotal.latest.take_if(|(dot, _)| !self.shows(key, *dot));
+        Ok(subtotal)
     }
 
     /// The entries of a cell, without their values.
@@ -121,24 +125,27 @@ impl Execution<'_> {
         };
         let mut entries = self.subkeys_of_cell(&first).take_while(in_cell).peekable();
         let own = entries.next_if(|(key, _)| **key == first).map(|(_, entry)| entry);
-        let runs = entries.filter(|(_, entry)| !entry.values().is_empty());
-        let runs = runs.map(|(key, entry)| (key.into_owned(), entry)).collect();
+        let subtotals = entries.filter(|(_, entry)| !entry.values().is_empty());
+        let subtotals = subtotals.map(|(key, entry)| (key.into_owned(), entry)).collect();
         match data_type {
             DataType::String => {
-                StoredCell { key: self.key.clone(), entry: self.entry(self.key), runs }
+                StoredCell { key: self.key.clone(), entry: self.entry(self.key), subtotals }
             }
-            _ => StoredCell { key: first, entry: own.unwrap_or_default(), runs },
+            _ => StoredCell { key: first, entry: own.unwrap_or_default(), subtotals },
         }
     }
 
     /// Whether the member of a cell exists.
     pub(super) fn is_live(&self, cell: &StoredCell) -> bool {
-        let entries =
-            cell.runs.iter().map(|(key, entry)| (key, entry)).chain([(&cell.key, &cell.entry)]);
+        let entries = cell
+            .subtotals
+            .iter()
+            .map(|(key, entry)| (key, entry))
+            .chain([(&cell.key, &cell.entry)]);
         entries.into_iter().any(|(key, entry)| entry.dots().any(|dot| self.shows(key, dot)))
     }
 
-    /// A cell with its values and runs.
+    /// A cell with its values and subtotals.
     pub(super) fn cell(&mut self, data_type: DataType, member: &[u8]) -> Result<Cell, Stop> {
         let stored = self.stored_cell(data_type, member);
         self.read_cell(data_type, &stored)
@@ -150,11 +157,11 @@ impl Execution<'_> {
         stored: &StoredCell,
     ) -> Result<Cell, Stop> {
         let values = self.read(&stored.key, &stored.entry, |it, dot| it.shows(&stored.key, dot))?;
-        let mut runs = Vec::with_capacity(stored.runs.len());
-        for (key, entry) in &stored.runs {
-            runs.push(self.run_at(key, entry)?);
+        let mut subtotals = Vec::with_capacity(stored.subtotals.len());
+        for (key, entry) in &stored.subtotals {
+            subtotals.push(self.subtotal_at(key, entry)?);
         }
-        Ok(Cell { data_type, values, runs })
+        Ok(Cell { data_type, values, subtotals })
     }
 
     /// What a member or the string shows, if it exists.

@@ -129,7 +129,7 @@ impl Execution<'_> {
         for (data_type, member) in BTreeSet::from_iter(cells.take(limit)) {
             let cell = self.stored_cell(data_type, member);
             values.extend(cell.entry.values());
-            values.extend(cell.runs.iter().flat_map(|(_, entry)| entry.values()));
+            values.extend(cell.subtotals.iter().flat_map(|(_, entry)| entry.values()));
         }
         values
     }

@@ -31,7 +31,7 @@ impl Execution<'_> {
         Ok((key, values))
     }
 
-    /// The TTL records of the key's members and runs.
+    /// The TTL records of the key's members and subtotals.
     pub(super) fn ttl_records(&mut self) -> Result<TtlRecords, Stop> {
         let mut ttl_records = Vec::new();
         if self.collection().is_some_and(|it| it.has_ttl_record()) {
@@ -138,7 +138,7 @@ impl Execution<'_> {
         Ok(entry.dots().filter(|dot| subkey.is_live(*dot)).map(deadline).collect())
     }
 
-    /// Up to `limit` entries of members and runs, from a subkey on.
+    /// Up to `limit` entries of members and subtotals, from a subkey on.
     fn entries_from(&self, from: Option<&Key>, limit: usize) -> Vec<(Key, Entry<ValuePointer>)> {
         let first = Subkey::position(self.key, Section::TtlRecord, u64::MAX);
         let entries = self.subkeys(from.unwrap_or(&first));
@@ -177,12 +177,12 @@ impl Execution<'_> {
                 deadlines.retain(|(_, at)| self.is_past(*at));
                 last_deadline = deadlines.iter().map(|(_, at)| *at).fold(last_deadline, Ord::max);
                 let expired = Vec::from_iter(deadlines.into_iter().map(|(dot, _)| dot));
-                match Subkey::of(key).and_then(|it| it.run) {
+                match Subkey::of(key).and_then(|it| it.subtotal) {
                     Some(_) if expired.is_empty() => {}
-                    // Runs of folded actors may live on, so their inheritance is not voided.
-                    Some(_) => {
-                        self.run_at(key, entry).map(|run| self.reset_run(&stored, &run, 0))?
-                    }
+                    // Subtotals of folded actors may live on, so their inheritance is not voided.
+                    Some(_) => self
+                        .subtotal_at(key, entry)
+                        .map(|subtotal| self.reset_subtotal(&stored, &subtotal, 0))?,
                     None => self.delete_values(key, entry, &expired)?,
                 }
             }
@@ -306,7 +306,8 @@ impl Execution<'_> {
         };
         let is_outlived = |value: &&Value| {
             let record = TtlRecord::of_value(value);
-            let mut increments = counter.runs.iter().filter_map(|run| run.latest.as_ref());
+            let mut increments =
+                counter.subtotals.iter().filter_map(|subtotal| subtotal.latest.as_ref());
             record.base == 0 || increments.any(|(_, meta)| record.is_about(meta))
         };
         let outlived = records.iter().map(|(_, value)| value).filter(is_outlived);

@@ -67,21 +67,24 @@ impl Execution<'_> {
             progress.cursor = Some(cell.first);
             self.step(0)?;
             let mut stored = self.stored_cell(cell.data_type, &cell.member);
-            // A run has only its latest total, so a number that is older than the command goes
+            // A subtotal has only its latest total, so a number that is older than the command goes
             // whole, with the increments that it has got meanwhile.
             if let Some(seen) = &progress.seen {
-                // The run's first write may have been lost, so a later dot of its actor counts too.
+                // The subtotal's first write may have been lost, so a later dot of its actor counts
+                // too.
                 let had_begun = |id: Dot| seen.contains(id) || seen.highest(id.actor) > id.counter;
                 let is_old = |(key, entry): &(Key, Entry<_>)| {
-                    Subkey::of(key).and_then(|it| it.run).is_some_and(had_begun)
+                    Subkey::of(key).and_then(|it| it.subtotal).is_some_and(had_begun)
                         && entry.dots().any(|dot| self.shows(key, dot))
                 };
-                if !stored.runs.iter().any(is_old) {
+                if !stored.subtotals.iter().any(is_old) {
                     let is_void = |key: &Key, dot| !self.shows(key, dot);
-                    stored.runs.retain(|(key, entry)| entry.dots().all(|dot| is_void(key, dot)));
+                    stored
+                        .subtotals
+                        .retain(|(key, entry)| entry.dots().all(|dot| is_void(key, dot)));
                 }
             }
-            self.reset_runs(&stored)?;
+            self.reset_subtotals(&stored)?;
             if cell.data_type != DataType::String {
                 self.delete_older(&stored.key, &stored.entry, progress)?;
             }

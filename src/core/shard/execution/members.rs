@@ -38,7 +38,7 @@ impl Execution<'_> {
                 if !existed && progress.counts.0 == 0 {
                     self.begin_anew()?;
                 }
-                self.reset_runs(&stored)?;
+                self.reset_subtotals(&stored)?;
                 let context = self.context_of(&stored.key, &stored.entry);
                 self.write(stored.key, encode_member(content, precedence), deadline, context);
                 progress.counts.0 += u64::from(!existed);
@@ -57,7 +57,7 @@ impl Execution<'_> {
     ) -> Result<bool, Stop> {
         self.step(member.len())?;
         let stored = self.stored_cell(data_type, member);
-        self.reset_runs(&stored)?;
+        self.reset_subtotals(&stored)?;
         self.delete_entry(&stored.key, &stored.entry);
         Ok(self.is_live(&stored))
     }

@@ -284,7 +284,7 @@ impl Execution<'_> {
 
     /// Whether any entry in the cell of a subkey makes its member exist.
     fn has_live_cell(&self, subkey: &Subkey<'_>) -> bool {
-        let first = Subkey { run: None, ..*subkey }.key(self.key);
+        let first = Subkey { subtotal: None, ..*subkey }.key(self.key);
         let has_live = |(key, entry): (Cow<'_, Key>, Entry<ValuePointer>)| {
             let other = Subkey::of(&key).filter(|it| it.is_in_cell_of(subkey))?;
             Some(entry.dots().any(|dot| other.is_live(dot)))

@@ -7,8 +7,8 @@
 use bytes::Bytes;
 use ringdove_protocol::causality::{Dot, DotSet, Entry};
 use ringdove_protocol::key::Key;
-use ringdove_protocol::types::{DataType, RunState, Section, Subkey};
-use ringdove_protocol::wire::{CommandError, CommandResult, Receipt, SeenRun};
+use ringdove_protocol::types::{DataType, Section, Subkey, SubtotalState};
+use ringdove_protocol::wire::{CommandError, CommandResult, Receipt, SeenSubtotal};
 
 use super::cells::StoredCell;
 use super::{Execution, Progress, Stop};
@@ -38,16 +38,16 @@ impl Execution<'_> {
                 (members, next)
             }
         };
-        let mut runs = Vec::new();
+        let mut subtotals = Vec::new();
         for (member, _) in &members {
-            for (key, entry) in &self.stored_cell(data_type, member).runs {
-                let run = self.run_at(key, entry)?;
-                let RunState { floor_counter: counter, floor: total, .. } = run.floor(0);
-                runs.push(SeenRun { id: run.id, counter, total });
+            for (key, entry) in &self.stored_cell(data_type, member).subtotals {
+                let subtotal = self.subtotal_at(key, entry)?;
+                let SubtotalState { floor_counter: counter, floor: total, .. } = subtotal.floor(0);
+                subtotals.push(SeenSubtotal { id: subtotal.id, counter, total });
             }
         }
         let context = self.core.seal_context(self.key, self.clock());
-        let receipt = Box::new(Receipt { data_type, cursor, next, context, runs });
+        let receipt = Box::new(Receipt { data_type, cursor, next, context, runs: subtotals });
         Ok(CommandResult::Snapshot { members, receipt })
     }
 
@@ -88,15 +88,15 @@ impl Execution<'_> {
         &mut self,
         mut cell: StoredCell,
         seen: &DotSet,
-        runs: &[SeenRun],
+        subtotals: &[SeenSubtotal],
     ) -> Result<(), Stop> {
         let has_grown = |(key, entry): &mut (Key, Entry<ValuePointer>)| {
             entry.dots().any(|dot| self.shows(key, dot) && !seen.contains(dot))
         };
-        for stored in Vec::from_iter(cell.runs.extract_if(.., has_grown)) {
-            self.reset_seen_part(&stored, seen, runs)?;
+        for stored in Vec::from_iter(cell.subtotals.extract_if(.., has_grown)) {
+            self.reset_seen_part(&stored, seen, subtotals)?;
         }
-        self.reset_runs(&cell)?;
+        self.reset_subtotals(&cell)?;
         if cell.entry.dots().all(|dot| seen.contains(dot)) {
             self.delete_entry(&cell.key, &cell.entry);
         } else if cell.entry.dots().any(|dot| seen.contains(dot)) {
@@ -105,33 +105,34 @@ impl Execution<'_> {
         Ok(())
     }
 
-    /// Gives a run that has grown since it was read a floor of the total that was read.
+    /// Gives a subtotal that has grown since it was read a floor of the total that was read.
     fn reset_seen_part(
         &mut self,
         (key, entry): &(Key, Entry<ValuePointer>),
         seen: &DotSet,
-        runs: &[SeenRun],
+        subtotals: &[SeenSubtotal],
     ) -> Result<(), Stop> {
-        let run = self.run_at(key, entry)?;
-        let mut state = run.state;
-        // A floor beyond the run's increments would outrank those of all later resets.
-        let is_higher = |it: &&SeenRun| {
-            it.counter > state.floor_counter && seen.contains(Dot::new(run.id.actor, it.counter))
+        let subtotal = self.subtotal_at(key, entry)?;
+        let mut state = subtotal.state;
+        // A floor beyond the subtotal's increments would outrank those of all later resets.
+        let is_higher = |it: &&SeenSubtotal| {
+            it.counter > state.floor_counter
+                && seen.contains(Dot::new(subtotal.id.actor, it.counter))
         };
-        if let Some(read) = runs.iter().find(|it| it.id == run.id).filter(is_higher) {
+        if let Some(read) = subtotals.iter().find(|it| it.id == subtotal.id).filter(is_higher) {
             (state.floor_counter, state.floor) = (read.counter, read.total);
         }
         // All increments of the actors that were folded by then have been read.
         state.voided_actors = state.voided_actors.max(seen.closed());
-        if state == run.state {
+        if state == subtotal.state {
             return Ok(());
         }
-        if self.next_dot().actor == run.id.actor {
-            // Each value of the run's own actor is a total, so its floor goes into the latest.
+        if self.next_dot().actor == subtotal.id.actor {
+            // Each value of the subtotal's own actor is a total, so its floor goes into the latest.
             let deadline = self.deadline_for_write()?;
             self.write(key.clone(), state.encode(), deadline, self.context_of(key, entry));
         } else {
-            let floor = RunState { total: state.floor, inherited_actors: 0, ..state };
+            let floor = SubtotalState { total: state.floor, inherited_actors: 0, ..state };
             self.write(key.clone(), floor.encode(), None, seen.clone());
         }
         Ok(())

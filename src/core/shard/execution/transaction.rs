@@ -10,7 +10,7 @@ use super::cold_values::Restart;
 use super::{Draft, Execution, Progress, Stop};
 use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
 
-/// An upper bound of what a subkey adds to its key and member, and of a run's value.
+/// An upper bound of what a subkey adds to its key and member, and of a subtotal's value.
 const SUBKEY_OVERHEAD: u64 = 128;
 
 /// An upper bound of what commands write.
@@ -112,7 +112,7 @@ impl Execution<'_> {
             let members = cells.len().max(command.names().count());
             members_left = members_left.checked_sub(members).ok_or(Stop::TooLarge)?;
         }
-        // The store's contexts and runs differ a little from those of a scratch copy.
+        // The store's contexts and subtotals differ a little from those of a scratch copy.
         let bytes = self.draft.bytes + self.draft.deltas.len() as u64 * SUBKEY_OVERHEAD;
         if bytes > self.core.config.frame_values_max { Err(Stop::TooLarge) } else { Ok(bytes) }
     }
@@ -167,7 +167,7 @@ impl Execution<'_> {
                 added.bytes += command.names().map(|name| name.len() as u64).sum::<u64>();
             }
         }
-        // A member that has been incremented has a run for each of a few nodes.
+        // A member that has been incremented has a subtotal for each of a few nodes.
         let members: u64 = DataType::ALL.into_iter().map(|it| self.member_count(it)).sum();
         if !is_cleared {
             cost.entries += stored.saturating_sub(members).min(4 * cost.entries);

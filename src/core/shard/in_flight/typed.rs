@@ -48,7 +48,7 @@ pub(in crate::shard) enum ReplyForm {
     Renewal(Box<Renew>),
     /// That of a renewal which has left this many plain values as they were. It has no commands.
     Unrenewed { renew: Box<Renew>, values: u16 },
-    /// None: the request deletes what has expired, and these void runs.
+    /// None: the request deletes what has expired, and these void subtotals.
     Sweep(Vec<Key>),
 }
 

@@ -117,9 +117,10 @@ impl Core {
         self.mark_recovery();
     }
 
-    /// Whether this shard knows of all that will ever be added to the runs of an actor. That holds
-    /// for its own, except that an open proposal may still add to those of its serial operations.
-    pub(in crate::shard) fn can_end_runs_of(&self, actor: Actor, slot: Slot) -> bool {
+    /// Whether this shard knows of all that will ever be added to the subtotals of an actor. That
+    /// holds for its own, except that an open proposal may still add to those of its serial
+    /// operations.
+    pub(in crate::shard) fn can_end_subtotals_of(&self, actor: Actor, slot: Slot) -> bool {
         let has_all_turns = || {
             // The delete of a turn's marks may arrive before that turn does.
             let marks = self.local_entry(slot, &Subkey::marks_of(slot));

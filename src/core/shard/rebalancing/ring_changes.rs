@@ -55,7 +55,7 @@ impl Shard {
                 continue;
             }
             log::debug!("slot {slot}: the old copy is deleted, because all replicas have its data");
-            self.core.note_abandoned_runs(slot);
+            self.core.note_abandoned_subtotals(slot);
             self.anti_entropy.forget_slot(&mut self.core, &mut self.gets, slot);
             self.core.metrics.slots_dropped += 1;
             // The ring may be waiting for this drop.
@@ -67,7 +67,7 @@ impl Shard {
             self.outgoing.reclaim_space(&mut self.core, view);
             self.outgoing.report_delivered(&mut self.core, &self.hints);
         }
-        if !self.core.abandoned_runs.is_empty() {
+        if !self.core.abandoned_subtotals.is_empty() {
             self.core.retire_if_needed(view);
         }
     }

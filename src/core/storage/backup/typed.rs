@@ -10,7 +10,7 @@ use ringdove_protocol::causality::{Dot, Entry, Value, as_shown, later};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Slot, Token};
 use ringdove_protocol::types::{
-    Cell, Content, DataType, Run, Section, Subkey, TtlRecord, TtlRecords, list,
+    Cell, Content, DataType, Section, Subkey, Subtotal, TtlRecord, TtlRecords, list,
 };
 
 use crate::storage::{Store, StoreError, ValuePointer};
@@ -120,13 +120,13 @@ impl StoredKey {
                 .last()
                 .is_none_or(|(name, it)| it.data_type != data_type || name != subkey.member)
             {
-                let cell = Cell { data_type, values: Vec::new(), runs: Vec::new() };
+                let cell = Cell { data_type, values: Vec::new(), subtotals: Vec::new() };
                 cells.push((Bytes::copy_from_slice(subkey.member), cell));
             }
             let (_, cell) = cells.last_mut().expect("one was added if there was none");
-            match subkey.run {
+            match subkey.subtotal {
                 None => cell.values = values,
-                Some(id) => cell.runs.push(Run::join(id, values).map_err(|dot| {
+                Some(id) => cell.subtotals.push(Subtotal::join(id, values).map_err(|dot| {
                     io::Error::other(format!("the increment {dot} of {key} cannot be decoded"))
                 })?),
             }

@@ -122,7 +122,7 @@ impl Index {
         }
         let subkey = Subkey::parse(key).filter(|_| !has_shrunk);
         if let Some(subkey) = subkey {
-            let first = Subkey { run: None, ..subkey }.key(&parent.1);
+            let first = Subkey { subtotal: None, ..subkey }.key(&parent.1);
             let mut of_cell = self
                 .stored_entries(slot, Span::of_token(token, first.as_bytes()), true)
                 .before(Some(Subkey::end_of_cell(&first)));

@@ -184,8 +184,11 @@ impl Index {
         let Some(before) = self.slots[usize::from(slot.number())].take() else { return };
         self.hide_rows_of(slot);
         let from = (slot.first_token(), Key::FIRST);
-        let void_runs = self.void_runs.range(from..).take_while(|(token, _)| token.slot() == slot);
-        Vec::from_iter(void_runs.cloned()).iter().for_each(|at| _ = self.void_runs.remove(at));
+        let void_subtotals =
+            self.void_subtotals.range(from..).take_while(|(token, _)| token.slot() == slot);
+        Vec::from_iter(void_subtotals.cloned())
+            .iter()
+            .for_each(|at| _ = self.void_subtotals.remove(at));
         self.buckets.forget(slot);
         before.deletes.values().for_each(|one| self.space.mark_garbage(one.recorded, one.bytes()));
         self.touched.remove(&slot);

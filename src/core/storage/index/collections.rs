@@ -184,9 +184,11 @@ fn has_live_neighbour(
     };
     let later = || entries.range((Excluded(at), Unbounded)).map_while(of_cell);
     let earlier = || entries.range((Unbounded, Excluded(at))).rev().map_while(of_cell);
-    // A set has no runs, so each of its cells is one entry. In other cells only runs follow another.
+    // A set has no subtotals, so each of its cells is one entry. In other cells only subtotals
+    // follow another.
     subkey.section != Section::Cells(DataType::Set)
-        && (later().any(|live| live > 0) || subkey.run.is_some() && earlier().any(|live| live > 0))
+        && (later().any(|live| live > 0)
+            || subkey.subtotal.is_some() && earlier().any(|live| live > 0))
 }
 
 /// The actors of a map's dots.

@@ -199,7 +199,7 @@ impl Index {
             out.put_u16_le(slot.number());
             out.put_varint((*count).into());
         });
-        put_list(out, self.void_runs.iter(), |out, (_, key)| out.put_run(key.as_bytes()));
+        put_list(out, self.void_subtotals.iter(), |out, (_, key)| out.put_run(key.as_bytes()));
         put_by_slot(out, &self.deadlines.by_slot());
         put_by_slot(out, &self.stored.as_ref().expect("only an index with runs takes cuts").floors);
         bytes
@@ -258,7 +258,8 @@ impl Index {
         self.space = SpaceUsage::decode(reader)?;
         self.buckets.0 =
             read_list(reader, |it| Ok(((it.u32_le()?, read_slot(it)?), small_varint(it)?)))?;
-        self.void_runs = read_list(reader, |it| read_key(it).map(|key| (Token::of(&key), key)))?;
+        self.void_subtotals =
+            read_list(reader, |it| read_key(it).map(|key| (Token::of(&key), key)))?;
         for (slot, at) in read_by_slot(reader)? {
             self.deadlines.leave_unlisted(slot, at);
         }

@@ -191,8 +191,8 @@ pub(in crate::storage) struct Index {
     pub(in crate::storage) deadlines: Deadlines,
     pub(super) buckets: Buckets,
     pub(super) names: NameChanges,
-    /// The subkeys of the runs that have only floors.
-    pub(super) void_runs: BTreeSet<Position>,
+    /// The subkeys of the subtotals that have only floors.
+    pub(super) void_subtotals: BTreeSet<Position>,
     /// The highest stamp of any version that the index has had.
     pub(in crate::storage) latest_stamp: u64,
     pub(in crate::storage) options: IndexOptions,
@@ -230,7 +230,7 @@ impl Index {
             deadlines: Deadlines::with_capacity(options.deadlines()),
             buckets: Buckets::default(),
             names: NameChanges::default(),
-            void_runs: BTreeSet::new(),
+            void_subtotals: BTreeSet::new(),
             options,
             stored: None,
             unsaved: Unsaved::after(0),
@@ -409,8 +409,8 @@ impl Index {
         &self.buckets
     }
 
-    pub(in crate::storage) fn void_runs(&self) -> &BTreeSet<Position> {
-        &self.void_runs
+    pub(in crate::storage) fn void_subtotals(&self) -> &BTreeSet<Position> {
+        &self.void_subtotals
     }
 
     /// The cached plain keys of a slot, if it was ever written to.

@@ -60,7 +60,7 @@ impl Index {
             self.latest_stamp = self.latest_stamp.max(version.stamp);
         }
         self.slot_mut(slot);
-        let Index { slots, space, fingerprints, void_runs, unsaved, .. } = self;
+        let Index { slots, space, fingerprints, void_subtotals, unsaved, .. } = self;
         let index = slots[usize::from(slot.number())].as_deref_mut().expect("it was made just now");
         if !dots.is_empty() {
             fingerprints.changed(slot);
@@ -90,7 +90,7 @@ impl Index {
         }
         let parent = parent_of(collections, token, key);
         let is_void = |it: &IndexEntry| {
-            subkey.run.is_some() && it.has_values() && live_values(&subkey, it) == 0
+            subkey.subtotal.is_some() && it.has_values() && live_values(&subkey, it) == 0
         };
         let is_void_now = now.as_ref().is_some_and(is_void);
         let memory_of =
@@ -106,9 +106,9 @@ impl Index {
         }
 
         if is_void_now {
-            void_runs.insert(at.clone());
+            void_subtotals.insert(at.clone());
         } else if before.as_ref().is_some_and(is_void) {
-            void_runs.remove(at);
+            void_subtotals.remove(at);
         }
         // The key's summary stays in memory as long as the entry does.
         let summary_bytes =

@@ -19,7 +19,7 @@ pub struct Collection {
     entries: u64,
     /// The number of live cells of each type.
     cells: [u64; DataType::ALL.len()],
-    /// The number of live values of members and runs.
+    /// The number of live values of members and subtotals.
     values: u64,
     /// How many of these values carry each deadline.
     deadlines: BTreeMap<u64, u64>,
@@ -71,7 +71,7 @@ impl SummaryBuilder {
 }
 
 impl Collection {
-    /// The number of entries, of void runs too.
+    /// The number of entries, of void subtotals too.
     pub fn entries(&self) -> u64 {
         self.entries
     }
@@ -81,7 +81,7 @@ impl Collection {
         self.cells[data_type as usize]
     }
 
-    /// The number of live values of members and runs.
+    /// The number of live values of members and subtotals.
     pub fn values(&self) -> u64 {
         self.values
     }
@@ -106,12 +106,12 @@ impl Collection {
         self.ttl_records > 0
     }
 
-    /// The earliest deadline that a member or a run carries.
+    /// The earliest deadline that a member or a subtotal carries.
     pub fn earliest_deadline(&self) -> Option<u64> {
         self.deadlines.first_key_value().map(|(at, _)| *at)
     }
 
-    /// The latest deadline that a member or a run carries; `None` if one of them has none.
+    /// The latest deadline that a member or a subtotal carries; `None` if one of them has none.
     pub fn latest_deadline(&self) -> Option<u64> {
         self.deadlines.last_key_value().filter(|_| self.expiring == self.values).map(|(at, _)| *at)
     }

@@ -30,7 +30,7 @@ impl Store {
     }
 
     /// Whether a plain read or overwrite of the key with these [`Key::as_bytes`] would miss
-    /// something: a member, an increment or a TTL record. Void runs do not matter.
+    /// something: a member, an increment or a TTL record. Void subtotals do not matter.
     #[inline]
     pub fn is_typed(&self, token: Token, key: &[u8]) -> bool {
         self.index.summary(token, key).is_some_and(|it| it.is_live() || it.has_ttl_record())
@@ -96,9 +96,12 @@ impl Store {
         self.index.deadlines.is_clogged()
     }
 
-    /// The subkeys of all void runs, in order.
-    pub fn void_runs(&self, after: Option<&Position>) -> impl Iterator<Item = &Position> + use<'_> {
-        self.index.void_runs().range((excluded(after), Unbounded))
+    /// The subkeys of all void subtotals, in order.
+    pub fn void_subtotals(
+        &self,
+        after: Option<&Position>,
+    ) -> impl Iterator<Item = &Position> + use<'_> {
+        self.index.void_subtotals().range((excluded(after), Unbounded))
     }
 }
 

@@ -112,7 +112,7 @@ impl Store {
     }
 
     /// Looks up the cell of a member, which begins with this subkey. Returns its value, if it has one.
-    /// `None` if it has siblings or runs, or if the cache alone cannot tell.
+    /// `None` if it has siblings or subtotals, or if the cache alone cannot tell.
     #[inline]
     pub fn find_member(&self, at: &Position) -> Option<Option<ValuePointer>> {
         let slot = at.0.slot();

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use crate::causality::Dot;
 use crate::types::{Amount, DataType};
 
-/// An upper bound of a [`SeenRun`] in a frame.
-const RUN_BYTES: usize = 160;
+/// An upper bound of a [`SeenSubtotal`] in a frame.
+const SUBTOTAL_BYTES: usize = 160;
 
 /// The writes behind one page of [`Command::Snapshot`](crate::wire::Command::Snapshot).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,15 +20,15 @@ pub struct Receipt {
     pub next: Option<u64>,
     /// A sealed context that covers all writes of the key up to the read.
     pub context: Bytes,
-    /// The runs of the page's members. A run keeps only its latest total, so the context alone
-    /// cannot tell how much of it was read.
-    pub runs: Vec<SeenRun>,
+    /// The subtotals of the page's members. A subtotal keeps only its latest total, so the context
+    /// alone cannot tell how much of it was read.
+    pub runs: Vec<SeenSubtotal>,
 }
 
-/// How much a read has seen of a run of increments.
+/// How much a read has seen of a subtotal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SeenRun {
-    /// The run's first dot.
+pub struct SeenSubtotal {
+    /// The subtotal's first dot.
     pub id: Dot,
     /// The counter of the dot of its latest increment.
     pub counter: u64,
@@ -37,8 +37,8 @@ pub struct SeenRun {
 }
 
 impl Receipt {
-    /// An upper bound of the bytes of its context and runs in a frame.
+    /// An upper bound of the bytes of its context and subtotals in a frame.
     pub fn size(&self) -> usize {
-        self.context.len() + RUN_BYTES * self.runs.len()
+        self.context.len() + SUBTOTAL_BYTES * self.runs.len()
     }
 }

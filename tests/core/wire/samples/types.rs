@@ -4,8 +4,8 @@ use bytes::Bytes;
 use ringdove_protocol::causality::{Delta, DotSet, RetiredActors};
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::types::{
-    Amount, Bound, Cell, Content, Contribution, DataType, Decimal, Range, Run, RunState, Score,
-    Subkey,
+    Amount, Bound, Cell, Content, Contribution, DataType, Decimal, Range, Score, Subkey, Subtotal,
+    SubtotalState,
 };
 use ringdove_protocol::wire::*;
 
@@ -96,9 +96,10 @@ pub fn every_command() -> Vec<Command> {
 }
 
 fn receipt() -> Box<Receipt> {
-    let runs = vec![SeenRun { id: dot(1, 2), counter: 3, total: Amount::Decimal(40.into()) }];
+    let subtotals =
+        vec![SeenSubtotal { id: dot(1, 2), counter: 3, total: Amount::Decimal(40.into()) }];
     let (data_type, context) = (DataType::Hash, Bytes::from("sealed"));
-    Box::new(Receipt { data_type, cursor: 7, next: Some(9), context, runs })
+    Box::new(Receipt { data_type, cursor: 7, next: Some(9), context, runs: subtotals })
 }
 
 /// Every reason why a command is not done.
@@ -121,17 +122,18 @@ pub fn description() -> Description {
     serde_json::from_value(fields).expect("a description")
 }
 
-/// The contributions of a value and of a run.
+/// The contributions of a value and of a subtotal.
 pub fn contributions() -> Vec<Contribution> {
-    let state = RunState {
+    let state = SubtotalState {
         total: Amount::Decimal(3.into()),
         inherited_actors: 1,
         inherited: Amount::Decimal(40.into()),
-        ..RunState::NEW
+        ..SubtotalState::NEW
     };
-    let run = Run { id: dot(1, 2), latest: Some((dot(1, 3), value(b"").meta)), state };
+    let subtotal = Subtotal { id: dot(1, 2), latest: Some((dot(1, 3), value(b"").meta)), state };
     let values = vec![(dot(2, 4), value(b"5"))];
-    Cell { data_type: DataType::Hash, values, runs: vec![run] }.contributions(&RetiredActors::NONE)
+    Cell { data_type: DataType::Hash, values, subtotals: vec![subtotal] }
+        .contributions(&RetiredActors::NONE)
 }
 
 /// An answer with every result.
@@ -157,13 +159,13 @@ pub(super) fn results() -> Sample {
     Sample { spoken, fields: Vec::new() }
 }
 
-/// A batch that writes a member of a set and deletes a run.
+/// A batch that writes a member of a set and deletes a subtotal.
 pub(super) fn write_batch(owed_to: Option<MemberNumber>) -> Sample {
     let member = Subkey::member(DataType::Set, b"tea").key(&key());
-    let run = Subkey::member(DataType::String, b"").with_run(dot(1, 2)).key(&key());
+    let subtotal = Subkey::member(DataType::String, b"").with_subtotal(dot(1, 2)).key(&key());
     let deltas = vec![
         (member, Delta::put(dot(2, 4), value(b""), DotSet::EMPTY)),
-        (run, Delta::delete(dot(2, 5), set(&[dot(1, 2)]))),
+        (subtotal, Delta::delete(dot(2, 5), set(&[dot(1, 2)]))),
     ];
     let (local, needs) = (owed_to.is_some(), set(&[dot(1, 1), dot(1, 2)]));
     let batch = WriteBatch { owed_to, local, ..WriteBatch::new(key(), needs, deltas) };

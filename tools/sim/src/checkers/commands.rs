@@ -34,7 +34,7 @@ pub(crate) struct Circumstances<'a> {
     pub(crate) mix: &'a CommandMix,
     /// Whether no disk has lost fsynced data.
     pub(crate) disks_kept: bool,
-    /// Whether actor IDs are retired, so that runs are inherited.
+    /// Whether actor IDs are retired, so that subtotals are inherited.
     pub(crate) inherits: bool,
 }
 
@@ -251,7 +251,8 @@ impl<'a> OfKey<'a> {
             let leaves_it = |other: &&Call| match other.deed {
                 Deed::Read => true,
                 Deed::Expire(_) => is_over(other) || self.follows(expire, other),
-                // A run lasts as long as its latest increment, whose node may not know of the TTL.
+                // A subtotal lasts as long as its latest increment, whose node may not know of the
+                // TTL.
                 Deed::Increment { .. } => {
                     !is_increment(added)
                         || other.ended < self.earliest(at)

@@ -52,15 +52,15 @@ pub(crate) fn difference(dumps: &[Dump]) -> Option<String> {
 /// the final reads, whose read repair would hide the difference.
 pub(crate) fn unequal(history: &History, dumps: &[Dump]) -> Vec<Violation> {
     let mut found = Vec::new();
-    for (key, run_key) in history.keys.iter().enumerate() {
-        let mut replicas = dumps.iter().filter(|dump| dump.is_replica.contains(&run_key.slot));
+    for (key, workload_key) in history.keys.iter().enumerate() {
+        let mut replicas = dumps.iter().filter(|dump| dump.is_replica.contains(&workload_key.slot));
         let Some(first) = replicas.next() else { continue };
         for other in replicas {
             let held =
                 |dump: &Dump| (dump.entries.get(&key).cloned(), dump.renewals.get(&key).cloned());
             let (a, b) = (held(first), held(other));
             if a != b {
-                let (name, at, and) = (&run_key.name, first.node + 1, other.node + 1);
+                let (name, at, and) = (&workload_key.name, first.node + 1, other.node + 1);
                 let what = format!("{name}: {a:?} at n{at}, {b:?} at n{and}");
                 found.push(Violation::new("convergence", what));
             }

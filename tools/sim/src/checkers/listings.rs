@@ -17,7 +17,7 @@ use super::Violation;
 use super::commands::{Circumstances, check_read};
 use crate::calls::{Call, Calls};
 use crate::counts::Counts;
-use crate::history::{History, Op, Outcome, RunKey};
+use crate::history::{History, Op, Outcome, WorkloadKey};
 use crate::promises::Group;
 
 /// A page of a listing, as its client has got it.
@@ -34,12 +34,12 @@ pub(crate) struct Page {
 
 impl Page {
     /// Whether the page lists a key.
-    pub(crate) fn has(&self, key: &RunKey) -> bool {
+    pub(crate) fn has(&self, key: &WorkloadKey) -> bool {
         self.answer.keys.iter().any(|it| it.info.key == key.name.as_bytes())
     }
 
     /// The place of a key in the page's order.
-    fn place_of(&self, key: &RunKey) -> Vec<u8> {
+    fn place_of(&self, key: &WorkloadKey) -> Vec<u8> {
         match self.bounds {
             Some(_) => format!("{DEFAULT_BUCKET}\0{}", key.name).into_bytes(),
             None => key.token.0.to_be_bytes().to_vec(),
@@ -55,7 +55,7 @@ impl Page {
     }
 
     /// Whether a key matches the page's filter, and lies between its cursors.
-    fn covers(&self, key: &RunKey) -> bool {
+    fn covers(&self, key: &WorkloadKey) -> bool {
         let is_from =
             |cursor: &str| self.place_at(cursor).is_some_and(|it| it <= self.place_of(key));
         key.name.as_bytes().starts_with(&self.query.prefix)
@@ -65,7 +65,7 @@ impl Page {
     }
 
     /// Whether the page says that a quorum has nothing of a key.
-    fn denies(&self, key: &RunKey) -> bool {
+    fn denies(&self, key: &WorkloadKey) -> bool {
         self.answer.missing.is_empty() && self.covers(key) && !self.has(key)
     }
 }
@@ -85,7 +85,7 @@ impl fmt::Display for Page {
 pub(crate) struct Writes<'a> {
     pub(crate) history: &'a History,
     pub(crate) calls: &'a Calls,
-    pub(crate) lease: Option<&'a RunKey>,
+    pub(crate) lease: Option<&'a WorkloadKey>,
     pub(crate) run: Circumstances<'a>,
 }
 
@@ -126,7 +126,7 @@ fn check_form(page: &Page, writes: Writes<'_>) -> Result<(), &'static str> {
     let mut last = None;
     for info in page.answer.keys.iter().map(|it| &it.info) {
         let is_named =
-            |it: &&&RunKey| it.name.as_bytes() == info.key && info.bucket == DEFAULT_BUCKET;
+            |it: &&&WorkloadKey| it.name.as_bytes() == info.key && info.bucket == DEFAULT_BUCKET;
         let key = known.iter().find(is_named).ok_or("has a key that no client has written")?;
         if !page.covers(key) || last.replace(page.place_of(key)) >= last {
             return Err("has a key that is out of place");

@@ -64,7 +64,7 @@ pub(super) mod tests {
 
     use super::*;
     use crate::checkers::{Dump, Graph, check_all};
-    use crate::history::{Basis, History, RunKey};
+    use crate::history::{Basis, History, WorkloadKey};
     use crate::renewals::Observed;
 
     /// A history written by hand, on one key.
@@ -103,7 +103,7 @@ pub(super) mod tests {
         pub(in crate::checkers) fn new() -> Self {
             let key = Key::new("default", b"k").expect("a key");
             let token = Token::of(&key);
-            let place = RunKey { name: "k".into(), token, slot: token.slot(), key };
+            let place = WorkloadKey { name: "k".into(), token, slot: token.slot(), key };
             let history = History { keys: vec![place], ..History::default() };
             let (dump, actors) = (Dump::default(), BTreeSet::new());
             TestHistory {

@@ -17,7 +17,7 @@ use ringdove_protocol::wire::{
 
 use crate::cluster::Cluster;
 use crate::event_queue::SimEvent;
-use crate::history::RunKey;
+use crate::history::WorkloadKey;
 use crate::random::SimRng;
 
 /// The driver in the origin of a follower's request, which tells its answer from all others.
@@ -174,7 +174,7 @@ impl Followers {
         let it = &mut self.all[follower];
         (it.turn, it.asked) = (turn + 1, Some(node));
         let wait_ms = wait.as_millis() as u32;
-        let watching = |key: &RunKey, watch: &mut Watch| {
+        let watching = |key: &WorkloadKey, watch: &mut Watch| {
             watch.wait_ms = wait_ms;
             let operation = Operation::new(key.key.clone(), Action::Watch(watch.clone()));
             (key.token, Request::Operation(operation.with_timeout_ms(TIMEOUT_MS)))

@@ -17,7 +17,7 @@ use ringdove_protocol::wire::{
 use crate::checkers::leases::{LeaseAnswer, LeaseCall};
 use crate::cluster::Cluster;
 use crate::event_queue::SimEvent;
-use crate::history::RunKey;
+use crate::history::WorkloadKey;
 use crate::mix::Mix;
 use crate::random::SimRng;
 
@@ -44,14 +44,14 @@ struct Holder {
 #[derive(Debug)]
 pub(crate) struct Holders {
     rng: SimRng,
-    pub(crate) key: Option<RunKey>,
+    pub(crate) key: Option<WorkloadKey>,
     holders: Vec<Holder>,
     pub(crate) calls: Vec<LeaseCall>,
 }
 
 impl Holders {
     /// The clients of the lease `key`, if the run has one.
-    pub(crate) fn new(seed: u64, key: Option<RunKey>, mix: &Mix) -> Self {
+    pub(crate) fn new(seed: u64, key: Option<WorkloadKey>, mix: &Mix) -> Self {
         let holders = vec![Holder::default(); mix.commands.as_ref().map_or(0, |it| it.holders)];
         Holders { rng: SimRng::new(seed, "leases"), key, holders, calls: Vec::new() }
     }

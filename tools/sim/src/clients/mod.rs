@@ -177,11 +177,11 @@ impl Clients {
         doing: Option<OpId>,
     ) -> Vec<OpId> {
         let fits = |op: &&Op| {
-            let run_key = &history.keys[op.key];
+            let workload_key = &history.keys[op.key];
             // An earlier attempt may reach its node after a retry through another one has ended.
             let is_here = doing == Some(op.id)
                 || op.node == node && matches!(op.outcome, Outcome::Pending | Outcome::Unknown);
-            let same = op.kind == Kind::Delete && run_key.key == *key;
+            let same = op.kind == Kind::Delete && workload_key.key == *key;
             let sent = self.sent.get(&op.id).map(|sent| &sent.basis);
             let seen = match sent {
                 Some(wire::Basis::Context(saved)) => {
@@ -305,7 +305,7 @@ impl Clients {
         let (request, op) = (self.requests, history.op(id));
         let (low, high) = self.workload.timeout_ms;
         let timeout = if healed { 10_000 } else { self.rng.range(low, high) };
-        let run_key = &history.keys[op.key];
+        let workload_key = &history.keys[op.key];
         let (level, options) = match op.by_policy {
             true => (Level::default(), Options::NONE.with_by_policy(true)),
             false => (op.level, op.options),
@@ -316,7 +316,7 @@ impl Clients {
                 let value =
                     if let Kind::Put(bytes) = &op.kind { Some(bytes.clone()) } else { None };
                 let put = Put {
-                    key: run_key.key.clone(),
+                    key: workload_key.key.clone(),
                     value,
                     basis: sent.basis.clone(),
                     level,
@@ -331,12 +331,12 @@ impl Clients {
             }
             (Kind::Renew(deadline), _) => {
                 let action = Action::Renew(Renew::new(*deadline, op.level));
-                let operation =
-                    Operation::new(run_key.key.clone(), action).with_level(op.level, op.strict);
+                let operation = Operation::new(workload_key.key.clone(), action)
+                    .with_level(op.level, op.strict);
                 Request::Operation(operation.with_timeout_ms(timeout as u32))
             }
             _ => Request::from(Get {
-                key: run_key.key.clone(),
+                key: workload_key.key.clone(),
                 floor: self.floors.get(&id).cloned().unwrap_or_default(),
                 level,
                 timeout_ms: timeout as u32,
@@ -360,7 +360,7 @@ impl Clients {
             answered_under: Epoch(1),
         };
         self.waiting.insert(request, waiting);
-        let (slot, token) = (run_key.slot, run_key.token);
+        let (slot, token) = (workload_key.slot, workload_key.token);
         let frame = Frame { slot, epoch: Epoch(1), request, token, message };
         (frame, Duration::from_millis(timeout))
     }

@@ -14,15 +14,15 @@ use ringdove_protocol::types::{Section, Subkey, VersionName};
 
 use crate::calls::TypedKey;
 use crate::cluster::Cluster;
-use crate::history::RunKey;
+use crate::history::WorkloadKey;
 use crate::mix::CommandMix;
 use crate::node::Node;
 
-/// The most runs of folded actors that a counter keeps while it is being incremented.
-const FOLDED_RUNS_MAX: usize = 1;
+/// The most subtotals of folded actors that a counter keeps while it is being incremented.
+const FOLDED_SUBTOTALS_MAX: usize = 1;
 
 /// The plain entry of a key, and its subkeys.
-fn entries(shard: &Shard, at: &RunKey) -> Vec<(Key, Entry<ValuePointer>)> {
+fn entries(shard: &Shard, at: &WorkloadKey) -> Vec<(Key, Entry<ValuePointer>)> {
     let store = shard.store();
     let plain = store.entry(at.slot, &at.key).filter(|it| !it.is_empty());
     let first = Subkey::position(&at.key, Section::TtlRecord, 0);
@@ -30,8 +30,8 @@ fn entries(shard: &Shard, at: &RunKey) -> Vec<(Key, Entry<ValuePointer>)> {
     plain.map(|entry| (at.key.clone(), entry)).into_iter().chain(subkeys).collect()
 }
 
-fn run_of(key: &Key) -> Option<Dot> {
-    Subkey::of(key)?.run
+fn subtotal_of(key: &Key) -> Option<Dot> {
+    Subkey::of(key)?.subtotal
 }
 
 impl Cluster {
@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     /// Each running node, and its shard for a key.
-    fn copies_of(&self, key: &RunKey) -> impl Iterator<Item = (&Node, &Shard)> {
+    fn copies_of(&self, key: &WorkloadKey) -> impl Iterator<Item = (&Node, &Shard)> {
         self.nodes.iter().filter_map(move |node| {
             let shards = &node.process.as_ref()?.shards;
             Some((node, &shards[usize::from(key.slot.shard(shards.len() as u16))].shard))
@@ -70,18 +70,21 @@ impl Cluster {
         }
     }
 
-    /// Whether a void run may stay because its actor is never retired. A former replica that has
-    /// been restarted with the same actor ID does not know that it has left runs behind.
-    fn may_keep_void_run(&self, key: &Key) -> bool {
+    /// Whether a void subtotal may stay because its actor is never retired. A former replica that
+    /// has been restarted with the same actor ID does not know that it has left subtotals behind.
+    fn may_keep_void_subtotal(&self, key: &Key) -> bool {
         let has_forgotten = |node: &Node| {
-            let is_writer = node.actors().any(|it| run_of(key).is_some_and(|run| run.actor == it));
+            let is_writer = node
+                .actors()
+                .any(|it| subtotal_of(key).is_some_and(|subtotal| subtotal.actor == it));
             is_writer && node.starts > 1 && !node.is_replica(Token::of(key).slot())
         };
         self.mix.retirement.is_none() || self.nodes.iter().any(has_forgotten)
     }
 
     /// Whether the marks of a key's slot were deleted in a turn that a majority has lost. Until the
-    /// slot has had that many turns again, a serial actor cannot tell that its runs have ended.
+    /// slot has had that many turns again, a serial actor cannot tell that its subtotals have
+    /// ended.
     fn misses_a_turn(&self, key: &TypedKey) -> bool {
         let (slot, marks) = (key.at.slot, Subkey::marks_of(key.at.slot));
         let misses = |shard: &Shard| {
@@ -110,13 +113,14 @@ impl Cluster {
                 return Some(format!("n{} has yet to expire {key} at {at}", node.number));
             }
             let own = shard.actor().map(|actor| [actor, actor.serial()]);
-            let is_own =
-                |key: &Key| run_of(key).zip(own).is_some_and(|(it, own)| own.contains(&it.actor));
-            let mut void = shard.store().void_runs(None).map(|(_, key)| key);
+            let is_own = |key: &Key| {
+                subtotal_of(key).zip(own).is_some_and(|(it, own)| own.contains(&it.actor))
+            };
+            let mut void = shard.store().void_subtotals(None).map(|(_, key)| key);
             let may_stay = self.misses_a_turn(key);
             let left =
-                void.find(|key| !may_stay && (is_own(key) || !self.may_keep_void_run(key)))?;
-            Some(format!("n{} keeps the void run {left:?}", node.number))
+                void.find(|key| !may_stay && (is_own(key) || !self.may_keep_void_subtotal(key)))?;
+            Some(format!("n{} keeps the void subtotal {left:?}", node.number))
         })
     }
 
@@ -133,23 +137,24 @@ impl Cluster {
         Some(format!("n{} has {:?}, n{} has {:?}", pair[0].1, pair[0].2, pair[1].1, pair[1].2))
     }
 
-    /// Describes a cell with too many runs of folded actors, if there is one.
+    /// Describes a cell with too many subtotals of folded actors, if there is one.
     pub(crate) fn bloated_counter(&self) -> Option<String> {
         self.typed_copies().find_map(|(key, node, shard)| {
             let (clock, entries) = (shard.store().clock(key.at.slot), entries(shard, &key.at));
-            let runs = entries.iter().filter_map(|(key, _)| Subkey::of(key));
+            let subtotals = entries.iter().filter_map(|(key, _)| Subkey::of(key));
             let is_folded =
-                |it: &Subkey<'_>| it.run.is_some_and(|it| clock.covers_all_of(it.actor));
-            let folded = Vec::from_iter(runs.filter(is_folded));
+                |it: &Subkey<'_>| it.subtotal.is_some_and(|it| clock.covers_all_of(it.actor));
+            let folded = Vec::from_iter(subtotals.filter(is_folded));
             let most = folded.chunk_by(Subkey::is_in_cell_of).map(<[_]>::len).max()?;
             let (name, number) = (&key.at.name, node.number);
-            (most > FOLDED_RUNS_MAX).then(|| format!("{name} has {most} folded runs at n{number}"))
+            (most > FOLDED_SUBTOTALS_MAX)
+                .then(|| format!("{name} has {most} folded subtotals at n{number}"))
         })
     }
 
     /// Describes a difference between the versions of a key and its live writes, if there is one.
     /// Without a period no version may be left.
-    pub(crate) fn remains_of_history(&self, lease: Option<&RunKey>) -> Option<String> {
+    pub(crate) fn remains_of_history(&self, lease: Option<&WorkloadKey>) -> Option<String> {
         let keys = self.calls.keys.iter().map(|it| &it.at).chain(&self.history.keys).chain(lease);
         keys.flat_map(|key| self.copies_of(key).map(move |(node, shard)| (key, node, shard)))
             .find_map(|(key, node, shard)| {
@@ -178,13 +183,14 @@ impl Cluster {
     }
 
     /// Describes what is left of the keys after they were deleted, if anything is. Without
-    /// retirement, the void runs and the contexts of former actors stay.
+    /// retirement, the void subtotals and the contexts of former actors stay.
     pub(crate) fn remains_of_collections(&self) -> Option<String> {
         self.typed_copies().find_map(|(key, node, shard)| {
             let misses_a_turn = self.misses_a_turn(key);
             let may_stay = |(key, entry): &(Key, Entry<ValuePointer>)| {
-                let is_floor = |dot: Dot| run_of(key).is_some_and(|run| run.actor != dot.actor);
-                (misses_a_turn || self.may_keep_void_run(key)) && entry.dots().all(is_floor)
+                let is_floor =
+                    |dot: Dot| subtotal_of(key).is_some_and(|subtotal| subtotal.actor != dot.actor);
+                (misses_a_turn || self.may_keep_void_subtotal(key)) && entry.dots().all(is_floor)
             };
             let (key, entry) = entries(shard, &key.at).into_iter().find(|it| !may_stay(it))?;
             Some(format!("n{} keeps {key} with {entry:?}", node.number))

@@ -95,7 +95,7 @@ pub(crate) struct Stage {
 pub(super) enum Plot {
     /// One replica has fewer writes than the others, or more.
     Lag,
-    /// Runs of retired actors are inherited, beside resets and other inheritances.
+    /// Subtotals of retired actors are inherited, beside resets and other inheritances.
     Inheritance,
     /// A TTL ends while one replica has another TTL, or other members.
     Expiry,
@@ -211,8 +211,9 @@ impl Rounds<'_> {
         self.change(Change::Reboot).pause(1_500, 3_000).calls((0, 0), READS, Target::Any);
         let mut beside = RESETS;
         if self.rng.chance(0.7) {
-            // A node begins a run with one increment, asks for a stable clock with the next, and
-            // can inherit with the third. So all nodes enter the split just before an inheritance.
+            // A node begins a subtotal with one increment, asks for a stable clock with the next,
+            // and can inherit with the third. So all nodes enter the split just before an
+            // inheritance.
             for _ in 0..self.nodes {
                 self.next.node = (self.next.node + 1) % self.nodes;
                 self.calls((2, 2), INCREMENTS, Target::Node);

@@ -1,7 +1,8 @@
 //! The last phase of a run with commands, once the cluster has converged.
 //!
-//! Every node reads every key. Then the counters are incremented until they must have shed the runs
-//! of retired actors. At last the keys are deleted or expire, and nothing of them may be left.
+//! Every node reads every key. Then the counters are incremented until they must have shed the
+//! subtotals of retired actors. At last the keys are deleted or expire, and nothing of them may be
+//! left.
 //!
 //! Not here: the checks themselves (`checkers::commands`, `cluster::collections`).
 
@@ -18,7 +19,7 @@ use crate::world::World;
 /// How often a call is tried. A node with small limits may be busy with its own repairs, or with
 /// pruning history.
 const TRIES: u32 = 15;
-/// An increment begins a run, asks for a stable clock, inherits, asks again, or deletes.
+/// An increment begins a subtotal, asks for a stable clock, inherits, asks again, or deletes.
 const INCREMENTS_TO_SHRINK: usize = 6;
 /// Long enough for two of the slowest fsyncs.
 const STABLE_WITHIN: Duration = Duration::from_millis(700);

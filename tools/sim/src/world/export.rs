@@ -20,15 +20,15 @@ const FORMAT: u32 = 1;
 impl World {
     /// All of the history: a line about the run, then a line for each operation.
     pub(crate) fn export(&self, seed: u64) -> String {
-        let keys = self.cluster.history.keys.iter().map(|run_key| {
+        let keys = self.cluster.history.keys.iter().map(|workload_key| {
             let replicas: Vec<u16> = self
                 .cluster
                 .ring
-                .replica_set(run_key.slot)
+                .replica_set(workload_key.slot)
                 .iter()
                 .map(|replica| replica.0)
                 .collect();
-            json!({ "key": run_key.name, "slot": run_key.slot.number(), "owners": replicas })
+            json!({ "key": workload_key.name, "slot": workload_key.slot.number(), "owners": replicas })
         });
         let run = json!({
             "format": FORMAT,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use ringdove_protocol::causality::{Dot, Value};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::{
-    Cell, Content, DataType, Part, Run, Subkey, VersionName, renewal_in_version,
+    Cell, Content, DataType, Part, Subkey, Subtotal, VersionName, renewal_in_version,
 };
 use ringdove_protocol::wire::{
     HISTORY_ITEM_OVERHEAD, KeyVersion, VersionPage, VersionPlace, WriteKind, literal,
@@ -139,7 +139,7 @@ impl Execution<'_> {
         let subject = &name.subject;
         let values = || vec![(name.dot, value.clone())];
         let mut expires_at = value.meta.expires_at();
-        let (kind, content) = match (subject.part, subject.run) {
+        let (kind, content) = match (subject.part, subject.subtotal) {
             (Part::TtlRecord, _) => (WriteKind::Ttl, None),
             (Part::Renewals, None) => (WriteKind::Purge, None),
             _ if name.is_marker => (WriteKind::Delete, None),
@@ -149,15 +149,16 @@ impl Execution<'_> {
                 (WriteKind::Ttl, None)
             }
             (Part::Cells(data_type), None) => {
-                let cell = Cell { data_type, values: values(), runs: Vec::new() };
+                let cell = Cell { data_type, values: values(), subtotals: Vec::new() };
                 (WriteKind::Put, cell.content(self.core.store.retired()))
             }
-            // Another actor's value in a run is the floor that a delete has left.
+            // Another actor's value in a subtotal is the floor that a delete has left.
             (Part::Cells(_), Some(id)) => {
-                match Run::join(id, values()).ok().filter(|it| it.latest.is_some()) {
-                    Some(run) => {
-                        (WriteKind::Increment, Some(Content::Bytes(run.own().to_string().into())))
-                    }
+                match Subtotal::join(id, values()).ok().filter(|it| it.latest.is_some()) {
+                    Some(subtotal) => (
+                        WriteKind::Increment,
+                        Some(Content::Bytes(subtotal.own().to_string().into())),
+                    ),
                     None => (WriteKind::Delete, None),
                 }
             }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use ringdove_protocol::causality::{Dot, Entry, Renewals, RetiredActors, Value, as_shown};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::{
-    Cell, Content, DataType, EXPIRY_WRITER, Part, REPAIR_WRITER, Run, Subject, Subkey, TtlRecord,
-    TtlRecords, renewal_in_version,
+    Cell, Content, DataType, EXPIRY_WRITER, Part, REPAIR_WRITER, Subject, Subkey, Subtotal,
+    TtlRecord, TtlRecords, renewal_in_version,
 };
 use ringdove_protocol::wire::{HISTORY_ITEM_OVERHEAD, PastPage, ShownValue, literal};
 
@@ -79,7 +79,8 @@ pub(super) struct Walk {
 
 impl Walk {
     pub(super) fn new(history: Key, at: u64, until: u64) -> Self {
-        let string = Cell { data_type: DataType::String, values: Vec::new(), runs: Vec::new() };
+        let string =
+            Cell { data_type: DataType::String, values: Vec::new(), subtotals: Vec::new() };
         Walk {
             next: Subkey::first_position(&history),
             history,
@@ -104,7 +105,7 @@ impl Walk {
 
     /// Adds what the versions of a subject leave. Fails with the dot of a value that is malformed.
     fn add(&mut self, subject: Subject, values: Vec<(Dot, Value)>) -> Result<(), Dot> {
-        match (subject.part, subject.run) {
+        match (subject.part, subject.subtotal) {
             (Part::Plain, _) => self.plain = values,
             (Part::Renewals, renewed) => {
                 let renewal = |(dot, value): (Dot, Value)| {
@@ -115,14 +116,15 @@ impl Walk {
             (Part::TtlRecord, _) => {
                 self.header.records.0.extend(values.iter().map(|(_, it)| TtlRecord::of_value(it)));
             }
-            (Part::Cells(data_type), run) => {
-                let empty =
-                    || (Cell { data_type, values: Vec::new(), runs: Vec::new() }, subject.member);
+            (Part::Cells(data_type), subtotal) => {
+                let empty = || {
+                    (Cell { data_type, values: Vec::new(), subtotals: Vec::new() }, subject.member)
+                };
                 let (cell, _) = self.cell.get_or_insert_with(empty);
-                match run {
+                match subtotal {
                     None => cell.values = values,
                     Some(_) if values.is_empty() => {}
-                    Some(id) => cell.runs.push(Run::join(id, values)?),
+                    Some(id) => cell.subtotals.push(Subtotal::join(id, values)?),
                 }
             }
         }
@@ -138,7 +140,8 @@ impl Walk {
             self.header.records.0.extend(TtlRecords::of_renewals(&plain).0);
             self.header.plain = as_shown(plain.values().to_vec(), plain.renewals());
         }
-        // A revert may yet add a run to the cell, which the walk must not take for another cell.
+        // A revert may yet add a subtotal to the cell, which the walk must not take for another
+        // cell.
         self.next = Subject::after_cell(&self.history, data_type, member.clone());
         let shown = self.header.show(cell, retired, self.at);
         let is_changed_later = std::mem::take(&mut self.is_changed_later);

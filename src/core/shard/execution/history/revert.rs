@@ -221,7 +221,8 @@ impl Execution<'_> {
             // A value may have arrived without its version.
             let is_later =
                 |meta: &Meta| meta.stamp > reverting.until && meta.writer != self.request.writer;
-            let increments = cell.runs.iter().filter_map(|run| Some(&run.latest.as_ref()?.1));
+            let increments =
+                cell.subtotals.iter().filter_map(|subtotal| Some(&subtotal.latest.as_ref()?.1));
             let mut metas = cell.values.iter().map(|(_, value)| &value.meta).chain(increments);
             let is_changed_later = past.is_changed_later || metas.any(is_later);
             let header = reverting.header.as_ref().expect("the string comes first");
@@ -266,7 +267,7 @@ impl Execution<'_> {
         ancestors: &[(Dot, Value)],
     ) -> Result<(), Stop> {
         let stored = self.stored_cell(*data_type, member);
-        self.reset_runs(&stored)?;
+        self.reset_subtotals(&stored)?;
         match &shown.content {
             Some((content, deadline)) => {
                 let bytes = match data_type {

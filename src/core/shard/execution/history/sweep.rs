@@ -201,7 +201,7 @@ impl Execution<'_> {
         let series = sweeping.series.as_mut().expect("it has begun");
         // The renewals of a value go after the value's own version.
         let is_orphan = series.subject.part == Part::Renewals
-            && series.subject.run.is_some_and(|value| {
+            && series.subject.subtotal.is_some_and(|value| {
                 horizon.stable.contains(value)
                     && self.entry(self.key).value(value).is_none()
                     && !self.core.has_version(

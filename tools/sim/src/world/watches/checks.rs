@@ -14,7 +14,7 @@ use crate::calls::Call;
 use crate::checkers::Violation;
 use crate::clients::followers::{Follower, Interest};
 use crate::cluster::Cluster;
-use crate::history::{OpId, RunKey};
+use crate::history::{OpId, WorkloadKey};
 
 /// The values that each node has of each key, and since when.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ impl Copies {
 
 /// The dots of a key's values at a node, if it runs.
 fn dots_at(cluster: &Cluster, node: usize, key: usize) -> Option<Vec<Dot>> {
-    let (RunKey { key, slot, .. }, process) =
+    let (WorkloadKey { key, slot, .. }, process) =
         (&cluster.history.keys[key], cluster.nodes[node].process.as_ref()?);
     let store = process.shards[usize::from(slot.shard(process.shards.len() as u16))].shard.store();
     Some(store.entry(*slot, key).iter().flat_map(|entry| entry.dots()).collect())
@@ -75,7 +75,7 @@ pub(crate) fn check_waiting(
     let shards = &it.process.as_ref()?.shards;
     followers.iter().enumerate().find_map(|(number, follower)| {
         let Interest::Key { key, shown, .. } = &follower.interest else { return None };
-        let RunKey { name, slot, .. } = &cluster.history.keys[*key];
+        let WorkloadKey { name, slot, .. } = &cluster.history.keys[*key];
         let is_here = follower.waits_at == Some((node, it.ring.epoch))
             && usize::from(slot.shard(shards.len() as u16)) == shard;
         let dots = dots_at(cluster, node, *key).filter(|_| is_here)?;

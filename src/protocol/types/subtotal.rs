@@ -1,14 +1,15 @@
-//! Runs: the increments of one cell by one actor.
+//! Subtotals: the increments of one cell by one actor.
 //!
-//! A run is named by its first dot. Only that actor adds to it, by overwriting its own value with a
-//! higher total. Each replica therefore counts the run once, however often it receives a value.
+//! A subtotal is named by its first dot. Only that actor adds to it, by overwriting its own value
+//! with a higher total. Each replica therefore counts the subtotal once, however often it receives
+//! a value.
 //!
 //! A *reset* (a delete, an overwrite, or expiry) replaces the total that it has seen with a *floor*
-//! of the same amount. A concurrent increment survives beside that floor, and the run then counts
-//! the difference. A run with only floors is *void*. It is never continued, and is deleted by its
-//! actor, or by any replica once that actor is folded in the slot's clock.
+//! of the same amount. A concurrent increment survives beside that floor, and the subtotal then
+//! counts the difference. A subtotal with only floors is *void*. It is never continued, and is
+//! deleted by its actor, or by any replica once that actor is folded in the slot's clock.
 //!
-//! A run can *inherit* the sum of the runs of folded actors, which keeps a counter small.
+//! A subtotal can *inherit* the sum of the subtotals of folded actors, which keeps a counter small.
 //!
 //! | field | form | present with flag |
 //! |---|---|---|
@@ -30,30 +31,30 @@ const HAS_FLOOR: u8 = 2;
 const INHERITS: u8 = 4;
 const VOIDS: u8 = 8;
 
-/// The contents of a run's value. "The first n actors" are those in the ring's list of retired
+/// The contents of a subtotal's value. "The first n actors" are those in the ring's list of retired
 /// actors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RunState {
-    /// The sum of all increments of the run.
+pub struct SubtotalState {
+    /// The sum of all increments of the subtotal.
     pub total: Amount,
     /// The counter of the dot of the latest total that a reset has seen, or 0.
     pub floor_counter: u64,
     /// That total.
     pub floor: Amount,
-    /// The run stands in for the runs of this many first actors.
+    /// The subtotal stands in for the subtotals of this many first actors.
     pub inherited_actors: u32,
     /// The counter of the first dot whose value did so.
     pub inherited_since: u64,
-    /// What those runs counted.
+    /// What those subtotals counted.
     pub inherited: Amount,
-    /// A reset has removed the runs of this many first actors, so an inheritance of no more than
-    /// these does not count.
+    /// A reset has removed the subtotals of this many first actors, so an inheritance of no more
+    /// than these does not count.
     pub voided_actors: u32,
 }
 
-impl RunState {
-    /// A run without increments.
-    pub const NEW: RunState = RunState {
+impl SubtotalState {
+    /// A subtotal without increments.
+    pub const NEW: SubtotalState = SubtotalState {
         total: Amount::ZERO,
         floor_counter: 0,
         floor: Amount::ZERO,
@@ -88,12 +89,12 @@ impl RunState {
         out.into()
     }
 
-    /// The inverse of [`RunState::encode`].
+    /// The inverse of [`SubtotalState::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(bytes);
         let flags = reader.byte()?;
         if flags > IS_SCORE | HAS_FLOOR | INHERITS | VOIDS {
-            return Err(Malformed("a run with unknown flags"));
+            return Err(Malformed("a subtotal with unknown flags"));
         }
         let amount = |reader: &mut Reader<'_>| {
             reader.u128_le().map(|bits| Amount::from_bits(bits, flags & IS_SCORE != 0))
@@ -101,7 +102,7 @@ impl RunState {
         let actors = |reader: &mut Reader<'_>| {
             u32::try_from(reader.varint()?).map_err(|_| Malformed("too many retired actors"))
         };
-        let mut state = RunState { total: amount(&mut reader)?, ..RunState::NEW };
+        let mut state = SubtotalState { total: amount(&mut reader)?, ..SubtotalState::NEW };
         if flags & HAS_FLOOR != 0 {
             (state.floor_counter, state.floor) = (reader.varint()?, amount(&mut reader)?);
         }
@@ -117,24 +118,25 @@ impl RunState {
     }
 }
 
-/// A run, with all values of its entry joined.
+/// A subtotal, with all values of its entry joined.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Run {
-    /// The run's first dot.
+pub struct Subtotal {
+    /// The subtotal's first dot.
     pub id: Dot,
-    /// The dot and metadata of the latest increment, unless the run is void.
+    /// The dot and metadata of the latest increment, unless the subtotal is void.
     pub latest: Option<(Dot, Meta)>,
     /// The total of `latest`, and the highest floor.
-    pub state: RunState,
+    pub state: SubtotalState,
 }
 
-impl Run {
-    /// Joins the values of a run's entry, which ascend by dot. Fails with the dot of a value that
-    /// cannot be decoded.
+impl Subtotal {
+    /// Joins the values of a subtotal's entry, which ascend by dot. Fails with the dot of a value
+    /// that cannot be decoded.
     pub fn join(id: Dot, values: Vec<(Dot, Value)>) -> Result<Self, Dot> {
-        let mut run = Run { id, latest: None, state: RunState::NEW };
+        let mut subtotal = Subtotal { id, latest: None, state: SubtotalState::NEW };
         for (dot, value) in values {
-            let (one, joined) = (RunState::decode(&value.bytes).map_err(|_| dot)?, &mut run.state);
+            let (one, joined) =
+                (SubtotalState::decode(&value.bytes).map_err(|_| dot)?, &mut subtotal.state);
             if one.floor_counter > joined.floor_counter {
                 (joined.floor_counter, joined.floor) = (one.floor_counter, one.floor);
             }
@@ -143,41 +145,41 @@ impl Run {
             if dot.actor == id.actor {
                 joined.total = one.total;
                 (joined.inherited_since, joined.inherited) = (one.inherited_since, one.inherited);
-                run.latest = Some((dot, value.meta));
+                subtotal.latest = Some((dot, value.meta));
             }
         }
-        Ok(run)
+        Ok(subtotal)
     }
 
-    /// What the run's own increments count.
+    /// What the subtotal's own increments count.
     pub fn own(&self) -> Amount {
         match self.latest {
-            Some(_) if holds(Rule::RunFloor) => self.state.total - self.state.floor,
+            Some(_) if holds(Rule::SubtotalFloor) => self.state.total - self.state.floor,
             Some(_) => self.state.total,
             None => Amount::ZERO,
         }
     }
 
-    /// Whether a reset has removed what the run has inherited.
+    /// Whether a reset has removed what the subtotal has inherited.
     pub fn is_disinherited(&self) -> bool {
         self.state.voided_actors >= self.state.inherited_actors
     }
 
-    /// The value that removes all that is known of this run, and all that the first `voided` actors
-    /// have counted, even if the run inherits it later.
-    pub fn floor(&self, voided: u32) -> RunState {
-        let RunState { total, floor_counter, floor, inherited_actors, voided_actors, .. } =
+    /// The value that removes all that is known of this subtotal, and all that the first `voided`
+    /// actors have counted, even if the subtotal inherits it later.
+    pub fn floor(&self, voided: u32) -> SubtotalState {
+        let SubtotalState { total, floor_counter, floor, inherited_actors, voided_actors, .. } =
             self.state;
         let (floor_counter, floor) =
             self.latest.as_ref().map_or((floor_counter, floor), |(dot, _)| (dot.counter, total));
         let voided_actors = voided.max(voided_actors).max(inherited_actors);
-        RunState {
+        SubtotalState {
             total: floor,
             floor_counter,
             floor,
             inherited_actors,
             voided_actors,
-            ..RunState::NEW
+            ..SubtotalState::NEW
         }
     }
 }
