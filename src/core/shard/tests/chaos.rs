@@ -43,7 +43,11 @@ struct History {
 
 impl History {
     fn new(seed: u64) -> Self {
-        let mut plan = Plan { shards: vec![2, 1, 4, 2], ..Plan::default() };
+        let mut plan = Plan {
+            shards: vec![2, 1, 4, 2],
+            protocol: ringdove_protocol::ring::Feature::Serial.protocol(),
+            ..Plan::default()
+        };
         plan.config.anti_entropy_interval = Duration::from_secs(1);
         plan.config.page_bytes = [200, 400, 1 << 20][seed as usize % 3];
         plan.config.frame_values_max = [100, 1 << 20][seed as usize % 2];

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::ring::{Epoch, PROTOCOL_UNSWITCHED, Token};
 use ringdove_protocol::wire::{Basis, Frame, Get, Level, Options, Put, Request, RequestOutcome};
 
 use super::cluster::{Cluster, Plan, ZoneLink};
@@ -31,10 +31,14 @@ fn key(number: u64) -> Key {
 
 impl Sites {
     /// n1 to n3 are in one zone, and n4 to n6 in the other.
-    fn new(is_switched: bool) -> Self {
+    fn new() -> Self {
+        Sites::with_protocol(Plan::default().protocol)
+    }
+
+    fn with_protocol(protocol: u16) -> Self {
         let zones = ["a", "a", "a", "b", "b", "b"].map(str::to_owned).to_vec();
         let replica_set = vec![1, 2, 3, 4, 5, 6];
-        let mut plan = Plan { nodes: 6, replica_set, zones, is_switched, ..Plan::default() };
+        let mut plan = Plan { nodes: 6, replica_set, zones, protocol, ..Plan::default() };
         plan.config.anti_entropy_interval = Duration::from_secs(1);
         let link = ZoneLink::new(1_200_000);
         Sites { cluster: Cluster::new(plan), link, requests: 0, written: 0 }
@@ -99,7 +103,7 @@ fn assert_once(sites: Sites) {
 
 #[test]
 fn before_the_ring_switch_a_value_crosses_once_for_each_replica() {
-    let mut sites = Sites::new(false);
+    let mut sites = Sites::with_protocol(PROTOCOL_UNSWITCHED);
     (0..KEYS).for_each(|number| sites.put(1, key(number), LARGE, (Level::Quorum, Options::NONE)));
     let crossings = sites.crossings();
     assert!((3.0..3.1).contains(&crossings), "a value crosses {crossings:.2} times");
@@ -107,7 +111,7 @@ fn before_the_ring_switch_a_value_crosses_once_for_each_replica() {
 
 #[test]
 fn a_steady_stream_from_both_zones_crosses_once() {
-    let mut sites = Sites::new(true);
+    let mut sites = Sites::new();
     for turn in 0..60 {
         let (node, number) = (turn % 6 + 1, turn % 6);
         let write = WRITES[(turn / 6 % 3) as usize];
@@ -122,7 +126,7 @@ fn a_steady_stream_from_both_zones_crosses_once() {
 #[test]
 fn a_pipeline_that_queues_for_many_round_trips_crosses_once() {
     for write in WRITES {
-        let mut sites = Sites::new(true);
+        let mut sites = Sites::new();
         // The usual round trip is that of a small write.
         sites.put(1, key(0), 10, write);
         sites.run(100);
@@ -135,7 +139,7 @@ fn a_pipeline_that_queues_for_many_round_trips_crosses_once() {
 
 #[test]
 fn a_short_stall_does_not_send_a_whole_pipeline_again() {
-    let (mut sites, write) = (Sites::new(true), (Level::Quorum, Options::NONE));
+    let (mut sites, write) = (Sites::new(), (Level::Quorum, Options::NONE));
     sites.put(1, key(0), 10, write);
     sites.run(100);
     (0..96).for_each(|turn| sites.put(1, key(turn % KEYS), MEDIUM, write));
@@ -146,7 +150,7 @@ fn a_short_stall_does_not_send_a_whole_pipeline_again() {
 
 #[test]
 fn reads_that_overtake_a_write_do_not_send_it_again() {
-    let mut sites = Sites::new(true);
+    let mut sites = Sites::new();
     for turn in 0..24 {
         sites.put(1, key(turn % KEYS), LARGE, (Level::Quorum, LOCAL));
         sites.run(0);
@@ -158,7 +162,7 @@ fn reads_that_overtake_a_write_do_not_send_it_again() {
 
 #[test]
 fn a_read_takes_a_value_from_its_own_zone_when_it_has_arrived_there() {
-    let mut sites = Sites::new(true);
+    let mut sites = Sites::new();
     for turn in 0..24 {
         sites.put(4, key(turn % KEYS), LARGE, (Level::Quorum, LOCAL));
         // The read begins before n1 has the value, and the digest follows the value on its lane.
@@ -170,7 +174,7 @@ fn a_read_takes_a_value_from_its_own_zone_when_it_has_arrived_there() {
 
 /// Two zones that are cut off from each other, of which the first has taken writes.
 fn cut_with_writes(keys: u64, bytes: usize) -> Sites {
-    let mut sites = Sites::new(true);
+    let mut sites = Sites::new();
     sites.cluster.split(&[1, 2, 3], &[4, 5, 6]);
     (0..keys).for_each(|number| sites.put(1, key(number), bytes, (Level::Quorum, LOCAL)));
     sites.run(2_000);

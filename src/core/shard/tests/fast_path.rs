@@ -63,7 +63,11 @@ fn commands(rng: &mut ChaCha8Rng, level: Level) -> Commands {
 fn history(seed: u64) -> (Vec<String>, u64) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let (has_commands, seed) = (seed >= WITH_COMMANDS, seed % WITH_COMMANDS);
-    let mut plan = Plan { nodes: 4, ..Plan::default() };
+    let mut plan = Plan {
+        nodes: 4,
+        protocol: ringdove_protocol::ring::Feature::Serial.protocol(),
+        ..Plan::default()
+    };
     plan.config.anti_entropy_interval = Duration::from_secs(3);
     let has_zones = seed >= FIRST_SEED_WITH_ZONES;
     if has_zones {

@@ -3,7 +3,9 @@
 //! ```text
 //! cluster [nodes=5] [replicas=1,2,3] [shards=1,…] [anti-entropy] [scrub]
 //!         [siblings=N] [page=BYTES] [frame=BYTES] [hints=BYTES] [log=N]
-//!         [zones=a,a,b,…] [unswitched] [step=N] [transaction=N]
+//!         [zones=a,a,b,…] [step=N] [transaction=N]
+//!         [protocol=N]             the ring has switched only to this protocol
+//!         [coordinator=any]        every bucket has this policy, so the replica that is asked coordinates
 //!         [routing]                commands go to their preferred replica
 //!         [history=MS]             the same, and the bucket keeps history
 //! put n1 k v [level=L] [strict] [seen=NAME | overwrite] [op=N] [again] [ttl=MS] [as=NAME]
@@ -73,7 +75,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringdove_protocol::causality::Actor;
 use ringdove_protocol::key::{Key, is_serial_bucket};
-use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::ring::{Epoch, Feature, Token};
 use ringdove_protocol::types::{Subkey, VersionName};
 use ringdove_protocol::wire::{
     Action, Answer, Basis, BatchTerms, Commands, Conditions, Frame, Get, Level, Operation, Put,
@@ -170,9 +172,16 @@ impl ScriptRunner {
         if let Some(zones) = args.named.get("zones") {
             plan.zones = zones.split(',').map(str::to_owned).collect();
         }
-        plan.is_switched = !args.has("unswitched");
+        if let Some(protocol) = args.named.get("protocol") {
+            plan.protocol = protocol.parse()?;
+        }
+        if let Some(coordinator) = args.named.get("coordinator") {
+            plan.coordinator = coordinator.parse()?;
+        }
         let history_ms = args.number("history")?;
-        plan.is_routing = args.has("routing") || history_ms.is_some();
+        if args.has("routing") || history_ms.is_some() {
+            plan.protocol = Feature::NEWEST_PROTOCOL;
+        }
         if history_ms.is_some() {
             keep_history(&mut plan.policies, history_ms);
             plan.policies.end_preparation(0);

@@ -16,7 +16,8 @@ use ringdove_protocol::causality::{Actor, Dot, DotSet, Entry, Value};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::steps::{Report, Verdict};
 use ringdove_protocol::ring::{
-    Liveness, MemberNumber, Partition, Peer, Ring, SLOTS, Settings, Slot, Token, View,
+    CoordinatorChoice, Feature, Liveness, MemberNumber, Partition, Peer, Ring, SLOTS, Settings,
+    Slot, Token, View,
 };
 use ringdove_protocol::testing::rings::{member, ring_of};
 use ringdove_protocol::wire::{self, Frame, PROTOCOL_MIN, Payload, Request, Response, Traffic};
@@ -28,6 +29,7 @@ use crate::storage::{Batch, Body, IndexOptions, MemoryDisk, Options, Store, Sync
 
 pub(in crate::shard) use link::ZoneLink;
 pub(in crate::shard) use reconfiguration::keep_history;
+use reconfiguration::set_coordinator;
 
 /// A small segment, so that making one costs little.
 const SEGMENT_BYTES: u32 = 16 << 10;
@@ -47,11 +49,10 @@ pub(in crate::shard) struct Plan {
     pub(in crate::shard) partitions: u16,
     /// The zone of each node. Further nodes have none.
     pub(in crate::shard) zones: Vec<String>,
-    /// Whether the ring has switched to a protocol with data types and serial operations.
-    pub(in crate::shard) is_switched: bool,
-    /// Whether commands go to their preferred replica. Otherwise the ring stays at the protocol
-    /// before, so that a test chooses the coordinator.
-    pub(in crate::shard) is_routing: bool,
+    /// The protocol that the ring has switched to.
+    pub(in crate::shard) protocol: u16,
+    /// The `--coordinator` of every bucket. With `Any`, a test chooses the replica that coordinates.
+    pub(in crate::shard) coordinator: CoordinatorChoice,
     pub(in crate::shard) policies: ringdove_protocol::ring::Policies,
     pub(in crate::shard) index: IndexOptions,
 }
@@ -70,8 +71,8 @@ impl Default for Plan {
             filled: 0,
             partitions: 1,
             zones: Vec::new(),
-            is_switched: true,
-            is_routing: false,
+            protocol: Feature::Serial.protocol(),
+            coordinator: CoordinatorChoice::Preferred,
             policies: Default::default(),
             index: IndexOptions::IN_MEMORY,
         }
@@ -151,12 +152,11 @@ impl Cluster {
             placement: Default::default(),
             restores: Vec::new(),
             copy_rate: None,
+            protocol: plan.protocol,
             ..ring_of((1..=plan.nodes).map(member))
         };
-        if plan.is_routing {
-            ring = ring.with_all_features();
-        } else if plan.is_switched {
-            ring.protocol = ringdove_protocol::ring::Feature::Serial.protocol();
+        if !plan.coordinator.is_preferred() {
+            set_coordinator(&mut ring.policies, plan.coordinator);
         }
         for (member, zone) in ring.members.iter_mut().zip(&plan.zones) {
             member.zone.clone_from(zone);

@@ -10,7 +10,7 @@ use ringdove_protocol::causality::{Actor, RetiredActors};
 use ringdove_protocol::ring::steps::{
     Report, RingChange, Verdict, advance_preparation, apply_changes, record_restores,
 };
-use ringdove_protocol::ring::{BucketPolicy, Copies, Epoch, Policies, Ring};
+use ringdove_protocol::ring::{BucketPolicy, CoordinatorChoice, Copies, Epoch, Policies, Ring};
 
 use super::super::steps::{member, step};
 use super::Cluster;
@@ -18,8 +18,18 @@ use crate::shard::Event;
 
 /// Sets the period for which the bucket of the tests keeps history.
 pub(in crate::shard) fn keep_history(policies: &mut Policies, history_ms: Option<u64>) {
-    let policy = BucketPolicy::default().changed(|it| it.history_ms = history_ms);
+    let before = policies.of("default").copied().unwrap_or_default();
+    let policy = before.changed(|it| it.history_ms = history_ms);
     policies.set(&"default".parse().expect("a pattern"), Some(policy));
+}
+
+/// Gives every bucket this `--coordinator`, and keeps the rest of its policy.
+pub(super) fn set_coordinator(policies: &mut Policies, coordinator: CoordinatorChoice) {
+    let all_buckets = ("*".parse().expect("a pattern"), BucketPolicy::default());
+    // Policies are never merged, so each one needs the setting. An existing `*` comes later and wins.
+    for (pattern, policy) in [all_buckets].into_iter().chain(policies.list()) {
+        policies.set(&pattern, Some(policy.changed(|it| it.coordinator = coordinator)));
+    }
 }
 
 impl Cluster {

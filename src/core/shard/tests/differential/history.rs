@@ -56,7 +56,11 @@ impl History {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let several = rng.random_bool(0.3) && matches!(kind, Kind::Plain | Kind::Retirements);
         let shards = if several { vec![2, 1, 4, 2] } else { vec![1] };
-        let mut plan = Plan { shards, ..Plan::default() };
+        let mut plan = Plan {
+            shards,
+            protocol: ringdove_protocol::ring::Feature::Serial.protocol(),
+            ..Plan::default()
+        };
         // The model answers each request in the step in which it arrives.
         plan.config.reconnect_wait = Duration::ZERO;
         plan.config.anti_entropy_interval = Duration::from_secs(1);
