@@ -188,6 +188,8 @@ pub enum Rule {
     Fence,
     /// A new replica does not count a pull from a replica that did not know of the step yet.
     AfterFence,
+    /// A slot has caught up with a peer only when its clock covers one that this peer has shown.
+    CaughtUpCovers,
     /// A new replica pulls from enough replicas of the old set: one more than a majority leaves
     /// out.
     Enough,
@@ -511,7 +513,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule, in the order of declaration.
-    pub const ALL: [Rule; 229] = [
+    pub const ALL: [Rule; 230] = [
         Rule::NewActor,
         Rule::FreshActor,
         Rule::Contiguous,
@@ -589,6 +591,7 @@ impl Rule {
         Rule::SeatFirst,
         Rule::Fence,
         Rule::AfterFence,
+        Rule::CaughtUpCovers,
         Rule::Enough,
         Rule::EverySet,
         Rule::Cover,

@@ -183,6 +183,7 @@ pub const MOVES: &[Rule] = &[
     Rule::SeatFirst,
     Rule::Fence,
     Rule::AfterFence,
+    Rule::CaughtUpCovers,
     Rule::Enough,
     Rule::EverySet,
     Rule::DropCovered,

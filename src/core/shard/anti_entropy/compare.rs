@@ -2,19 +2,19 @@
 //! slots, and then clocks.
 //!
 //! Invariant: unless this node is far behind, a slot is pulled only for dots that the peer had a
-//! round ago, or that were overtaken here. A slot counts as caught up only with what the peer had
-//! under the ring that its message named.
+//! round ago, or that were overtaken here. Not here: when a slot has caught up (`catch_up`).
 
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 
 use ringdove_protocol::causality::DotSet;
-use ringdove_protocol::ring::{Epoch, MemberNumber, Ring, SLOTS, Slot, View};
+use ringdove_protocol::ring::{MemberNumber, Ring, SLOTS, Slot, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{Clocks, ClocksWanted, PeerMessage, SlotHashes, Summary};
 use siphasher::sip::SipHasher24;
 
 use super::AntiEntropy;
+use super::catch_up::Witness;
 use super::sizes::set_bytes;
 use crate::shard::core::Core;
 use crate::shard::rebalancing::handoff::OutgoingSlots;
@@ -141,13 +141,16 @@ impl AntiEntropy {
         partitions.iter().chain(&equal).for_each(|first| _ = round.omitted.remove(first));
         round.peer_recovering.retain(|first| round.omitted.contains(first));
         round.peer_recovering.extend(recovering);
-        for first in equal.into_iter().filter(|_| head.epoch == view.ring.epoch) {
-            if let Some(index) = core.shared_partition(from, &view, first) {
-                self.note_partition_caught_up(core, &view, index, class, from, head.epoch);
-            }
-        }
         // A peer with another ring may mean another partition by the same first slot.
         let same_ring = head.epoch == view.ring.epoch;
+        let in_class = |slot: &Slot| slot.shard(classes) == class;
+        for first in equal.into_iter().filter(|_| same_ring) {
+            let Some(index) = core.shared_partition(from, &view, first) else { continue };
+            let witness = self.witness(from, head, class, view.ring.partitions[index].first);
+            for slot in view.ring.slots_of(index).filter(in_class) {
+                self.catch_up.on_nothing_missing(core, slot, witness);
+            }
+        }
         // The peer leaves out its empty slots, whose fingerprint is 0.
         let (mut differ, mut theirs) = (Vec::new(), vec![0; usize::from(SLOTS)]);
         slots.into_iter().for_each(|(slot, hash)| theirs[usize::from(slot.number())] = hash);
@@ -155,7 +158,8 @@ impl AntiEntropy {
         let shared =
             partitions.iter().filter_map(|first| core.shared_partition(from, &view, *first));
         for index in shared.collect::<Vec<_>>() {
-            for slot in view.ring.slots_of(index).filter(|slot| slot.shard(classes) == class) {
+            let witness = self.witness(from, head, class, view.ring.partitions[index].first);
+            for slot in view.ring.slots_of(index).filter(in_class) {
                 let theirs = theirs[usize::from(slot.number())];
                 let equal = theirs == core.store.clock_fingerprint(slot);
                 // There is nothing to pull from a peer whose slot is empty.
@@ -173,7 +177,7 @@ impl AntiEntropy {
                     self.note_equal_slot(core, from, slot);
                 }
                 // The peer has the same dots or none, so this copy has everything that it has.
-                self.note_caught_up(core, slot, from, head.epoch);
+                self.catch_up.on_nothing_missing(core, slot, witness);
             }
         }
         self.ask_for_clocks(core, (from, class), head, differ);
@@ -251,10 +255,14 @@ impl AntiEntropy {
         head: Head,
         clocks: Clocks,
     ) {
+        let Some(view) = core.view.clone() else { return };
         let class = head.slot.number();
         let round = self.rounds.get_mut(&(from, class));
         let Some(round) = round.filter(|round| round.request == head.request) else { return };
         round.awaited_since = None;
+        // After a lost lane the clocks may be those of a new process, which has not said whether it
+        // is recovering.
+        let is_same_process = round.count > 0;
         let (deferred, is_first) = (std::mem::take(&mut round.deferred), !round.is_repeat);
         let (compared, mut behind, mut missed) = (clocks.clocks.len(), Vec::new(), 0);
         for (slot, clock) in clocks.clocks {
@@ -267,7 +275,7 @@ impl AntiEntropy {
             let round = self.rounds.get_mut(&(from, class)).expect("it was there just now");
             round.last_compared = Some(slot);
             let before = round.clocks_before.get(&slot);
-            let had_more = before.is_some_and(|(_, before)| !before.is_within(own));
+            let had_more = before.is_some_and(|before| !before.is_within(own));
             let has_more = !clock.is_within(own);
             // Dots that the peer got only recently may still be in flight to this node. Those that
             // it had a round ago, or that later dots have overtaken, were missed.
@@ -275,18 +283,15 @@ impl AntiEntropy {
             behind.extend(has_more.then_some(slot));
             // In the first round with a peer, a difference stems from before this node's start.
             missed += usize::from((must_copy || is_first) && lacks_writes(own, &clock));
-            // This copy has caught up if it has all that the peer has now, or had a round ago.
-            // Under steady writes only the latter may ever hold.
-            let then = before.filter(|_| !had_more).map(|(epoch, _)| *epoch);
-            let caught_up_at = if has_more { then } else { Some(head.epoch) };
-            if must_copy && !self.in_flight.contains(&slot) {
+            if must_copy && !self.stages.is_active(slot) {
                 self.pull_from(slot, from);
             } else if has_more {
                 // The next round shows whether these dots were only in flight.
-                round.clocks_now.insert(slot, (head.epoch, clock));
+                round.clocks_now.insert(slot, clock.clone());
             }
-            if let Some(epoch) = caught_up_at {
-                self.note_caught_up(core, slot, from, epoch);
+            if is_same_process {
+                let witness = self.witness(from, head, class, view.ring.partition(slot).first);
+                self.catch_up.on_clock(core, slot, witness, &clock);
             }
         }
         let are_many =
@@ -301,42 +306,11 @@ impl AntiEntropy {
         self.pull_more(core);
     }
 
-    /// Notes that this copy of a slot has everything that another replica had at some moment of
-    /// this process, when that replica had the ring of `epoch`.
-    pub(in crate::shard) fn note_caught_up(
-        &self,
-        core: &mut Core,
-        slot: Slot,
-        with: MemberNumber,
-        epoch: Epoch,
-    ) {
-        if !core.is_recovering_slot(slot) && !core.is_incoming(slot) {
-            return;
-        }
-        let Some(view) = &core.view else { return };
-        let first = view.ring.partition(slot).first;
-        let recovers = self.is_peer_recovering(with, slot.shard(core.classes_with(with)), first);
-        core.on_transition_pulled(slot, with, epoch, recovers);
-        core.on_recovery_pulled(slot, (with, epoch), recovers);
-    }
-
-    /// Calls [`Self::note_caught_up`] for each slot of a partition that lies in a class.
-    pub(in crate::shard) fn note_partition_caught_up(
-        &self,
-        core: &mut Core,
-        view: &View,
-        index: usize,
-        class: u16,
-        with: MemberNumber,
-        epoch: Epoch,
-    ) {
-        if !core.is_recovering() && !core.has_incoming() {
-            return;
-        }
-        let classes = core.classes_with(with);
-        for slot in view.ring.slots_of(index).filter(|slot| slot.shard(classes) == class) {
-            self.note_caught_up(core, slot, with, epoch);
-        }
+    /// What an answer of the present round says about its sender, in the partition that begins at
+    /// `first`.
+    fn witness(&self, peer: MemberNumber, head: Head, class: u16, first: Slot) -> Witness {
+        let is_recovering = self.is_peer_recovering(peer, class, first);
+        Witness { peer, epoch: head.epoch, is_recovering }
     }
 }
 

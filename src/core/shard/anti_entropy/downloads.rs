@@ -15,6 +15,7 @@ use ringdove_protocol::wire::{
 };
 
 use super::AntiEntropy;
+use super::exchange::Exchange;
 use crate::shard::core::Core;
 use crate::shard::flow_control::copy_flow::CopiedBytes;
 use crate::shard::flow_control::window::Window;
@@ -151,7 +152,7 @@ impl AntiEntropy {
         }
         let exchange = self.exchanges.get(head.request).filter(|it| it.peer == from);
         let turns = &self.downloads.turns;
-        let place = if exchange.is_some_and(|it| it.is_urgent) {
+        let place = if exchange.is_some_and(Exchange::is_urgent) {
             0
         } else if offer.content == OfferContent::Comparison {
             // A round must not wait for minutes behind large values.
@@ -181,7 +182,7 @@ impl AntiEntropy {
     fn priority(&self, id: &DownloadId) -> Priority {
         match self.downloads.open.get(id) {
             Some(it) if it.offer.content == OfferContent::Comparison => Priority::Comparison,
-            Some(it) if self.exchanges.get(it.head.request).is_some_and(|it| it.is_urgent) => {
+            Some(it) if self.exchanges.get(it.head.request).is_some_and(Exchange::is_urgent) => {
                 Priority::Urgent
             }
             Some(_) | None => Priority::Data,
@@ -213,7 +214,7 @@ impl AntiEntropy {
         let Some(mut exchange) = self.exchanges.take(id) else { return };
         if exchange.peer == from && self.has_faster_source(core, &exchange) {
             self.change_source(core, &mut exchange);
-            self.continued.push_front(id);
+            self.stages.set_ready_first(exchange.slot, id);
         }
         self.exchanges.restore(id, exchange);
     }

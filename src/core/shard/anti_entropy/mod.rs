@@ -32,6 +32,7 @@
 //! where its range contexts end.
 
 mod apply;
+mod catch_up;
 mod compare;
 mod delete_log;
 mod downloads;
@@ -44,13 +45,13 @@ mod queue;
 mod sizes;
 mod sources;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use rand::RngExt;
 use ringdove_protocol::causality::DotSet;
-use ringdove_protocol::ring::{Epoch, MemberNumber, Ring, Slot, View};
+use ringdove_protocol::ring::{MemberNumber, Ring, Slot, View};
 
 use super::actor_gc::Folding;
 use super::core::Core;
@@ -58,11 +59,11 @@ use super::in_flight::waiting::Waiting;
 use super::rebalancing::handoff::OutgoingSlots;
 use super::replica_sets::classes::{classes, leading_slot};
 
+use catch_up::CatchUp;
 use delete_log::{PeerClocks, TrimPass};
-use exchange::Exchange;
+use exchange::{Exchange, Stages};
 use healing::Healing;
 use queue::PullQueue;
-use sources::Detours;
 
 pub(super) use page::{decline_page, push_values, send_page};
 pub(super) use sizes::position;
@@ -97,18 +98,13 @@ pub(super) struct AntiEntropy {
     /// The last round with each peer, by class of slots.
     rounds: BTreeMap<(MemberNumber, u16), Round>,
     queue: PullQueue,
-    /// The slots that are being pulled.
-    in_flight: BTreeSet<Slot>,
-    /// The pulls that requests wait for, which are not in `in_flight`.
-    urgent: BTreeSet<(Slot, MemberNumber)>,
-    /// The exchanges whose next page has not been requested yet.
-    continued: VecDeque<u64>,
-    /// The exchanges that broke off after some pages.
-    interrupted: BTreeMap<Slot, Exchange>,
+    /// The exchanges with their timers, by request ID.
+    pub(super) exchanges: Waiting<Exchange>,
+    stages: Stages,
+    catch_up: CatchUp,
     pub(super) downloads: downloads::Downloads,
     /// When requests may go on, if a limit on the rate holds them back.
     held_until: Option<Duration>,
-    detours: Detours,
     healing: Healing,
     /// From this node's return until it has caught up: the rounds that have begun with nothing left to
     /// compare or pull.
@@ -121,8 +117,6 @@ pub(super) struct AntiEntropy {
     average_page_bytes: Option<u64>,
     /// The bytes per second at which the last page with values was read from its disk.
     source_read_rate: Option<u64>,
-    /// The exchange of each slot in `in_flight`.
-    pub(super) exchanges: Waiting<Exchange>,
     pub(super) peer_clocks: PeerClocks,
     trim_pass: Option<TrimPass>,
     pub(super) folding: Folding,
@@ -140,11 +134,10 @@ struct Round {
     is_repeat: bool,
     /// How many rounds have begun since the lane to the peer was last lost.
     count: usize,
-    /// The peer's clocks in the previous round, with its epoch then, for the slots in which it had
-    /// more.
-    clocks_before: BTreeMap<Slot, (Epoch, DotSet)>,
+    /// The peer's clocks in the previous round, for the slots in which it had more.
+    clocks_before: BTreeMap<Slot, DotSet>,
     /// The clocks of this round that will be `clocks_before` in the next.
-    clocks_now: BTreeMap<Slot, (Epoch, DotSet)>,
+    clocks_now: BTreeMap<Slot, DotSet>,
     /// The slots that differ, but did not fit into this round's request for clocks.
     deferred: Vec<Slot>,
     /// The last slot whose clock was received. The next round continues after it.
@@ -169,7 +162,7 @@ impl AntiEntropy {
     }
 
     fn slots_to_pull(&self) -> usize {
-        self.queue.len() + self.in_flight.len()
+        self.queue.len() + self.stages.active_count()
     }
 
     /// Whether slots of a partition are being pulled. Comparing it would tell little then, and on a slow link
@@ -177,20 +170,11 @@ impl AntiEntropy {
     fn is_pulling_partition(&self, core: &Core, ring: &Ring, index: usize) -> bool {
         let first = ring.partitions[index].first;
         // An earlier release is silent when it declines a page.
-        let in_flight =
-            self.in_flight.range(first..).next().copied().filter(|_| core.has_copying());
+        let in_flight = self.stages.active(first..).next().filter(|_| core.has_copying());
         [self.queue.next_from(first), in_flight]
             .into_iter()
             .flatten()
             .any(|slot| ring.partition_index(slot) == index)
-    }
-
-    /// Whether the last round with a peer has covered a slot, and so told whether the peer is recovering there.
-    fn was_compared(&self, core: &Core, slot: Slot, peer: MemberNumber) -> bool {
-        let round = self.rounds.get(&(peer, slot.shard(core.classes_with(peer))));
-        !round
-            .zip(core.view.as_ref())
-            .is_some_and(|(round, view)| round.omitted.contains(&view.ring.partition(slot).first))
     }
 
     /// Stops waiting for what a member has yet to send.
@@ -206,7 +190,7 @@ impl AntiEntropy {
 
     /// Whether any slot is being pulled, or waits to be.
     pub(super) fn is_pulling(&self) -> bool {
-        !self.queue.is_empty() || !self.in_flight.is_empty()
+        self.slots_to_pull() > 0
     }
 
     /// Notes that this node has restarted, so that it lacks the writes that were made meanwhile.
@@ -271,10 +255,10 @@ impl AntiEntropy {
         // once it is to be pulled, because the difference may be a write in flight.
         let fresh = self.rounds.values().filter(|round| !round.is_repeat);
         let fresh = fresh.flat_map(|round| round.clocks_now.keys());
-        let known = fresh.chain(self.queue.slots()).chain(&self.in_flight);
+        let known = fresh.chain(self.queue.slots()).copied().chain(self.stages.active(..));
         // A node has missed nothing in a slot of which it is not a replica yet.
-        let known = known.filter(|slot| !self.queue.is_prepared(**slot));
-        let slots: BTreeSet<&Slot> = known.filter(|slot| slot.shard(classes) == class).collect();
+        let known = known.filter(|slot| !self.queue.is_prepared(*slot));
+        let slots: BTreeSet<Slot> = known.filter(|slot| slot.shard(classes) == class).collect();
         slots.len() as u64
     }
 
@@ -301,7 +285,9 @@ impl AntiEntropy {
             keep,
         );
         self.rounds.retain(|(peer, _), _| self.shared.contains_key(peer));
-        self.ring = Some(view.ring.clone());
+        if let Some(before) = self.ring.replace(view.ring.clone()) {
+            self.catch_up.on_ring(&before, &view.ring);
+        }
     }
 
     /// Whether a peer is itself recovering in the partition that begins at `first`, by its report
@@ -325,6 +311,7 @@ impl AntiEntropy {
             core.copying.meter.on_round(core.now.elapsed, slots_left);
             self.next_round = None;
             self.healing.on_round();
+            self.catch_up.drop_needless(core);
             self.count_catch_up_round(core);
             self.schedule(core, outgoing);
         }

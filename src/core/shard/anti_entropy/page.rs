@@ -35,7 +35,7 @@ use ringdove_protocol::wire::{
 
 use super::AntiEntropy;
 use super::apply::{apply_page, drop_late_values, is_valid_page, shorten_page};
-use super::exchange::Exchange;
+use super::exchange::{Exchange, FollowUp, Mode};
 use super::pull::{REQUEST_BYTES_MAX, note_staged, on_answer};
 use super::sizes::{DOT_BYTES, ENTRY_OVERHEAD, page_size, position, set_bytes};
 use crate::shard::core::Core;
@@ -198,7 +198,7 @@ impl AntiEntropy {
         let is_new = !page.clock.is_within(core.store.clock(head.slot));
         let mut has_range = false;
         if is_valid {
-            if let Some(had) = asked.as_ref().and_then(|exchange| exchange.had.as_ref()) {
+            if let Some(had) = asked.as_ref().and_then(|exchange| exchange.cursor.had.as_ref()) {
                 drop_late_values(core, head.slot, &page, had);
             }
             shorten_page(core, head.slot, &mut page);
@@ -210,35 +210,29 @@ impl AntiEntropy {
             }
         }
         let Some(mut exchange) = asked else { return };
-        // The exchange adopts the clock of its first page, so that page's epoch decides whether it
-        // came after a fence.
-        let epoch = *exchange.epoch.get_or_insert(head.epoch);
-        if exchange.is_substitute && is_valid && is_new && !page.entries.is_empty() {
-            self.detours.cancel(head.slot);
+        if is_valid && is_new && !page.entries.is_empty() {
+            exchange.follow_up.take_if(|it| matches!(it, FollowUp::IfNothingNew(_)));
         }
         if !is_valid && exchange.return_to_first_source() {
             return self.continue_exchange(core, head.request, exchange);
         }
         match page.upto {
             Some(upto) if is_valid => {
-                exchange.bytes_from_source += bytes.all;
-                exchange.after = Some(upto);
-                exchange.began = Some(page.began);
+                if let Mode::Rotating { bytes_from_source, .. } = &mut exchange.mode {
+                    *bytes_from_source += bytes.all;
+                }
+                exchange.cursor.after = Some(upto);
+                exchange.cursor.began = Some(page.began);
                 // A range context stops late values by itself.
-                if page.mark.is_some() && !has_range || exchange.had.is_some() {
-                    exchange.had = Some(core.store.clock(head.slot).clone());
+                if page.mark.is_some() && !has_range || exchange.cursor.had.is_some() {
+                    exchange.cursor.had = Some(core.store.clock(head.slot).clone());
                 }
                 self.continue_exchange(core, head.request, exchange);
             }
             Some(_) | None => {
                 core.metrics.slots_synced += u64::from(is_valid);
-                if is_valid
-                    && exchange.is_proof
-                    && self.was_compared(core, exchange.slot, exchange.first_source)
-                {
-                    self.note_caught_up(core, exchange.slot, exchange.first_source, epoch);
-                }
-                self.end_exchange(core, head.request, &exchange);
+                self.catch_up.check(core, exchange.slot);
+                self.end_exchange(core, head.request, &exchange, None);
             }
         }
     }
@@ -251,12 +245,12 @@ impl AntiEntropy {
         page: &AntiEntropyPage,
     ) -> Option<Exchange> {
         let exchange = self.exchanges.take(head.request)?;
-        let began = exchange.began.as_ref().is_none_or(|began| *began == page.began);
+        let began = exchange.cursor.began.as_ref().is_none_or(|began| *began == page.began);
         // The nonce rejects a page for another exchange or an earlier process. `after` rejects a
         // duplicate of an earlier page.
         if (exchange.peer, exchange.slot) == (from, head.slot)
             && exchange.nonce == page.nonce
-            && exchange.after == page.after
+            && exchange.cursor.after == page.after
             && began
         {
             return Some(exchange);

@@ -13,8 +13,8 @@ use ringdove_protocol::ring::{MemberNumber, Slot};
 use ringdove_protocol::wire::{CopyLimit, PageLimits, PageRequest, PeerMessage, StuckCause};
 
 use super::AntiEntropy;
-use super::exchange::Exchange;
-use super::queue::Urgency;
+use super::exchange::{Cursor, Exchange, Mode, Stage};
+use super::queue::{Source, Urgency};
 use super::sizes::set_bytes;
 use crate::shard::core::Core;
 use crate::shard::get::Gets;
@@ -80,6 +80,7 @@ impl AntiEntropy {
         core.counters.mark_possible_gap(slot);
         self.forget_peer_clocks(slot);
         self.folding.forget(slot);
+        self.catch_up.forget(slot);
     }
 
     /// Ends the exchanges of some slots, so that their pages in flight are ignored.
@@ -88,20 +89,20 @@ impl AntiEntropy {
         core: &mut Core,
         about: impl Fn(Slot) -> bool,
     ) {
-        self.interrupted.retain(|slot, _| !about(*slot));
+        self.stages.forget_interrupted(&about);
         for id in self.exchanges.ids(|exchange| about(exchange.slot)) {
-            if let Some(exchange) = self.exchanges.take(id) {
+            if let Some(mut exchange) = self.exchanges.take(id) {
                 // Another pull would begin at once, with the clock that is about to be dropped.
-                self.detours.cancel(exchange.slot);
-                self.end_exchange(core, id, &exchange);
+                exchange.follow_up = None;
+                self.end_exchange(core, id, &exchange, None);
             }
         }
     }
 
     /// Queues a slot to be pulled from a peer, unless it is queued or being pulled already.
     pub(in crate::shard) fn pull_from(&mut self, slot: Slot, peer: MemberNumber) {
-        if !self.in_flight.contains(&slot) {
-            self.queue.push(slot, peer);
+        if !self.stages.is_active(slot) {
+            self.queue.push(slot, Source::Preferred(peer));
         }
     }
 
@@ -118,19 +119,18 @@ impl AntiEntropy {
             while let Some(bytes) = self.exempt_piece(core) {
                 self.request_piece(core, 0, bytes);
             }
+            let active = self.stages.active_count();
+            let ready = self.stages.ready().len();
             let may_begin = !self.queue.is_empty()
-                && self.in_flight.len() < core.config.asks_max
-                && self.in_flight.len() as u64 * self.average_page_bytes.unwrap_or(0)
-                    < OFFERED_BYTES_MAX;
-            let has_work =
-                may_begin || !self.continued.is_empty() || self.downloads.has_unrequested();
+                && active < core.config.asks_max
+                && active as u64 * self.average_page_bytes.unwrap_or(0) < OFFERED_BYTES_MAX;
+            let has_work = may_begin || ready > 0 || self.downloads.has_unrequested();
             if !has_work || !self.may_request(core) {
                 return;
             }
             if let Some(turn) = self.downloads.next_turn(&core.copying.window) {
                 // Otherwise one large value would leave the other sources idle.
-                let are_few = self.in_flight.len() < self.continued.len() + PAGES_IN_PARALLEL
-                    && !self.yields_to_hints(core);
+                let are_few = active < ready + PAGES_IN_PARALLEL && !self.yields_to_hints(core);
                 if !(are_few && self.start_page(core, may_begin)) {
                     self.request_piece(core, turn.place, piece_bytes(core, turn.source));
                 }
@@ -147,9 +147,9 @@ impl AntiEntropy {
 
     /// Requests the next page of an exchange, or else begins one. Returns `false` if neither is possible.
     fn start_page(&mut self, core: &mut Core, may_begin: bool) -> bool {
-        if let Some((id, exchange)) = self.next_continued(core) {
+        if let Some((id, exchange)) = self.next_ready(core) {
             self.request_page(core, id, exchange);
-        } else if may_begin && self.continued.len() < BLOCKED_EXCHANGES_MAX {
+        } else if may_begin && self.stages.ready().len() < BLOCKED_EXCHANGES_MAX {
             self.begin_exchange(core);
         } else {
             return false;
@@ -159,20 +159,16 @@ impl AntiEntropy {
 
     /// Takes the first waiting exchange whose source can be asked for more. A slow source must not hold
     /// up the others.
-    fn next_continued(&mut self, core: &Core) -> Option<(u64, Exchange)> {
-        let mut place = 0;
-        while let Some(id) = self.continued.get(place).copied() {
-            let Some(mut exchange) = self.exchanges.take(id) else {
-                self.continued.remove(place);
-                continue;
-            };
+    fn next_ready(&mut self, core: &Core) -> Option<(u64, Exchange)> {
+        for place in 0..self.stages.ready().len() {
+            let id = self.stages.ready()[place];
+            let Some(mut exchange) = self.exchanges.take_known(id) else { continue };
             self.change_source(core, &mut exchange);
             if core.copying.window.has_room_for(exchange.peer) {
-                self.continued.remove(place);
+                self.stages.set(exchange.slot, Stage::Requested);
                 return Some((id, exchange));
             }
             self.exchanges.restore(id, exchange);
-            place += 1;
         }
         None
     }
@@ -199,7 +195,7 @@ impl AntiEntropy {
 
     /// Whether hints are probably bringing the same writes, so that pulls go on only at a crawl.
     fn yields_to_hints(&self, core: &Core) -> bool {
-        let next = self.queue.first().or(self.in_flight.first().copied());
+        let next = self.queue.first().or_else(|| self.stages.active(..).next());
         core.copying.receives_hints(core.now.elapsed)
             && next.is_some_and(|slot| {
                 self.queue.urgency(slot) == Urgency::Repair && !core.is_recovering_slot(slot)
@@ -217,31 +213,21 @@ impl AntiEntropy {
 
     /// Takes the next slot from the queue. If it cannot be pulled now, a later round finds it again.
     fn begin_exchange(&mut self, core: &mut Core) {
-        let Some((slot, peer)) = self.queue.pop() else { return };
-        if core.is_copy_paused(slot) || !core.is_up(peer) || !core.can_accept_pages() {
-            return self.detours.cancel(slot);
+        let Some((slot, source)) = self.queue.pop() else { return };
+        if core.is_copy_paused(slot) || !core.is_up(source.peer()) || !core.can_accept_pages() {
+            return;
         }
-        self.in_flight.insert(slot);
         core.copying.window.gives_way = self.queue.gives_way(slot);
-        // The nonce is random, so that a page for an earlier process cannot match this exchange.
-        let mut exchange = Exchange::new(slot, peer, core.rng.random());
-        self.choose_source(core, &mut exchange);
-        if let Some(earlier) = self.interrupted.remove(&slot).filter(|it| {
-            it.began.as_ref().is_some_and(|began| !began.is_within(core.store.clock(slot)))
-        }) {
-            // It will end with the clock of that time, which may be too old to count for a step.
-            exchange = Exchange {
-                after: earlier.after,
-                began: earlier.began,
-                had: earlier.had,
-                small_clock: earlier.small_clock,
-                is_proof: false,
-                ..exchange
-            };
-        }
+        let earlier = self.stages.take(slot);
         let id = core.ids.draw();
+        self.stages.set(slot, Stage::Ready(id));
+        let mut exchange = self.exchange_for(core, slot, source);
+        if let Some(Stage::Interrupted(cursor)) = earlier
+            && cursor.began.as_ref().is_some_and(|began| !began.is_within(core.store.clock(slot)))
+        {
+            exchange.cursor = *cursor;
+        }
         self.exchanges.insert(id, core.now.elapsed + core.config.ask_timeout, 0, exchange);
-        self.continued.push_back(id);
     }
 
     /// Finds the exchanges that a restart has interrupted, by the range contexts of their pages.
@@ -254,29 +240,24 @@ impl AntiEntropy {
                     next.after.as_ref() == Some(last) && first.context.is_within(&next.context);
                 if goes_on { &next.last } else { last }
             });
-            let exchange = Exchange {
+            let cursor = Cursor {
                 after: Some(last.1.clone()),
                 began: Some(first.context.clone()),
                 small_clock: Some(core.store.clock(slot).bases()),
-                ..Exchange::new(slot, core.me(), 0)
+                had: None,
             };
-            self.interrupted.insert(slot, exchange);
+            self.stages.set(slot, Stage::Interrupted(Box::new(cursor)));
         }
     }
 
     /// Pulls a slot for a request that waits for it: at once, beside any other exchange, and
     /// whatever the pace of copying is.
     pub(in crate::shard) fn pull_now(&mut self, core: &mut Core, slot: Slot, peer: MemberNumber) {
-        if self.urgent.len() < URGENT_PULLS_MAX
-            && core.can_accept_pages()
-            && self.urgent.insert((slot, peer))
-        {
+        let is_same = |it: &Exchange| it.is_urgent() && it.slot == slot && it.peer == peer;
+        let urgent = self.exchanges.len() - self.stages.active_count();
+        if urgent < URGENT_PULLS_MAX && core.can_accept_pages() && !self.exchanges.any(is_same) {
             let id = core.ids.draw();
-            let exchange = Exchange {
-                is_urgent: true,
-                is_proof: false,
-                ..Exchange::new(slot, peer, core.rng.random())
-            };
+            let exchange = Exchange::new(slot, peer, core.rng.random(), Mode::Urgent);
             self.exchanges.begin(id, core.now.elapsed, 0);
             self.request_page(core, id, exchange);
             // A lost message must not cost the request all of its time.
@@ -287,15 +268,15 @@ impl AntiEntropy {
 
     /// Requests the next page of an exchange as soon as the limits allow.
     pub(super) fn continue_exchange(&mut self, core: &mut Core, id: u64, exchange: Exchange) {
-        if exchange.is_urgent {
+        if exchange.is_urgent() {
             return self.request_page(core, id, exchange);
         }
         if core.is_copy_paused(exchange.slot) {
             return self.interrupt(core, id, exchange);
         }
         self.exchanges.rearm(id, core.now.elapsed + core.config.ask_timeout);
+        self.stages.set(exchange.slot, Stage::Ready(id));
         self.exchanges.restore(id, exchange);
-        self.continued.push_back(id);
         self.pull_more(core);
     }
 
@@ -304,13 +285,14 @@ impl AntiEntropy {
         // pages of a large slot fill it with gaps, which say nothing about the keys that remain.
         let own = core.store.clock(exchange.slot);
         let is_small = set_bytes(own) <= REPEATED_CLOCK_BYTES_MAX;
-        let clock = exchange.small_clock.as_ref().filter(|_| !is_small).unwrap_or(own).clone();
-        if is_small || exchange.small_clock.is_none() {
+        let clock =
+            exchange.cursor.small_clock.as_ref().filter(|_| !is_small).unwrap_or(own).clone();
+        if is_small || exchange.cursor.small_clock.is_none() {
             // A few thousand gaps are cheaper to repeat than the values between them.
             let is_bearable = set_bytes(own) <= 64 * REPEATED_CLOCK_BYTES_MAX;
-            exchange.small_clock = Some(if is_bearable { own.clone() } else { own.bases() });
+            exchange.cursor.small_clock = Some(if is_bearable { own.clone() } else { own.bases() });
         }
-        let limits = if exchange.is_urgent {
+        let limits = if exchange.is_urgent() {
             URGENT_LIMITS
         } else {
             self.charge_page(core, id, exchange.peer)
@@ -318,8 +300,8 @@ impl AntiEntropy {
         let ask = PageRequest {
             nonce: exchange.nonce,
             clock,
-            after: exchange.after.clone(),
-            began: exchange.began.clone(),
+            after: exchange.cursor.after.clone(),
+            began: exchange.cursor.began.clone(),
         };
         core.metrics.asks += 1;
         core.send(
@@ -362,19 +344,28 @@ impl AntiEntropy {
         PageLimits { page_bytes: page_bytes as u32, frame_bytes: 2 * bytes as u32 }
     }
 
-    /// Ends an exchange that is complete, or that cannot be continued.
-    pub(super) fn end_exchange(&mut self, core: &mut Core, id: u64, exchange: &Exchange) {
+    /// Ends an exchange. With a cursor, the slot's next exchange goes on from there.
+    pub(super) fn end_exchange(
+        &mut self,
+        core: &mut Core,
+        id: u64,
+        exchange: &Exchange,
+        resume_at: Option<Cursor>,
+    ) {
+        let slot = exchange.slot;
         self.exchanges.remove(id);
-        if exchange.is_urgent {
-            self.urgent.remove(&(exchange.slot, exchange.peer));
+        if exchange.is_urgent() {
             return;
         }
         let refund = core.copying.window.cancel(id).unwrap_or(0);
         core.charge_copy_rate(-(refund as i64));
-        self.in_flight.remove(&exchange.slot);
-        let is_taken = core.view.as_ref().is_some_and(|view| view.takes(exchange.slot));
-        if let Some(peer) = self.detours.next_source(exchange.slot).filter(|_| is_taken) {
-            self.pull_from(exchange.slot, peer);
+        match resume_at {
+            Some(cursor) => self.stages.set(slot, Stage::Interrupted(Box::new(cursor))),
+            None => _ = self.stages.take(slot),
+        }
+        let is_taken = core.view.as_ref().is_some_and(|view| view.takes(slot));
+        if let Some(follow_up) = exchange.follow_up.filter(|_| is_taken) {
+            self.queue.push(slot, Source::Required(follow_up.peer()));
         }
         self.pull_more(core);
         if !self.is_pulling() && std::mem::take(&mut self.has_slowed_rounds) {
@@ -383,11 +374,9 @@ impl AntiEntropy {
     }
 
     /// Ends an exchange so that the slot's next one goes on where it has stopped.
-    fn interrupt(&mut self, core: &mut Core, id: u64, exchange: Exchange) {
-        if exchange.after.is_some() && !exchange.is_urgent {
-            self.interrupted.insert(exchange.slot, exchange.clone());
-        }
-        self.end_exchange(core, id, &exchange);
+    fn interrupt(&mut self, core: &mut Core, id: u64, mut exchange: Exchange) {
+        let cursor = std::mem::take(&mut exchange.cursor);
+        self.end_exchange(core, id, &exchange, cursor.after.is_some().then_some(cursor));
     }
 
     /// Interrupts an exchange if its peer is the member that will not answer.
@@ -406,7 +395,6 @@ impl AntiEntropy {
             // The full pages of an earlier release may have been too much for the link.
             self.average_page_bytes.get_or_insert(core.config.page_bytes);
         }
-        self.continued.retain(|other| *other != id);
         if exchange.return_to_first_source() {
             core.copying.window.cancel(id);
             return self.continue_exchange(core, id, exchange);
@@ -427,7 +415,7 @@ impl AntiEntropy {
         id: u64,
         exchange: Exchange,
     ) {
-        let waits_here = self.continued.contains(&id) || self.downloads.has_page_of(id);
+        let waits_here = self.stages.ready().contains(&id) || self.downloads.has_page_of(id);
         let later = if waits_here {
             Some(core.now.elapsed + core.config.ask_timeout)
         } else {

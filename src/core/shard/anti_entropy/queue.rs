@@ -45,12 +45,28 @@ impl Urgency {
     }
 }
 
-/// The slots that wait to be pulled, and the peer for each.
+/// The peer from which a queued slot is to be pulled.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Source {
+    /// This peer, or another replica that is nearer or has less to do.
+    Preferred(MemberNumber),
+    /// Only this peer, because another replica was asked in its place already.
+    Required(MemberNumber),
+}
+
+impl Source {
+    pub(super) fn peer(self) -> MemberNumber {
+        let (Source::Preferred(peer) | Source::Required(peer)) = self;
+        peer
+    }
+}
+
+/// The slots that wait to be pulled, and the source for each.
 #[derive(Debug, Default)]
 pub(super) struct PullQueue {
     /// The urgency of each partition, by its first slot.
     urgencies: BTreeMap<Slot, Urgency>,
-    peers: BTreeMap<Slot, MemberNumber>,
+    sources: BTreeMap<Slot, Source>,
     order: BTreeSet<(Urgency, Slot)>,
     /// Whether any member is restoring a replica.
     is_any_restored: bool,
@@ -71,8 +87,8 @@ impl PullQueue {
             .iter()
             .map(|at| (at.first, Urgency::of(at, me, lacks_replica(at))))
             .collect();
-        self.peers.retain(|slot, peer| keep(*slot, *peer));
-        self.order = self.peers.keys().map(|slot| (self.urgency(*slot), *slot)).collect();
+        self.sources.retain(|slot, source| keep(*slot, source.peer()));
+        self.order = self.sources.keys().map(|slot| (self.urgency(*slot), *slot)).collect();
     }
 
     pub(super) fn urgency(&self, slot: Slot) -> Urgency {
@@ -91,16 +107,16 @@ impl PullQueue {
 
     /// The first queued slot from this one on.
     pub(super) fn next_from(&self, first: Slot) -> Option<Slot> {
-        self.peers.range(first..).next().map(|(slot, _)| *slot)
+        self.sources.range(first..).next().map(|(slot, _)| *slot)
     }
 
     pub(super) fn len(&self) -> usize {
-        self.peers.len()
+        self.sources.len()
     }
 
     /// Queues a slot, unless it is queued already.
-    pub(super) fn push(&mut self, slot: Slot, peer: MemberNumber) {
-        self.peers.entry(slot).or_insert(peer);
+    pub(super) fn push(&mut self, slot: Slot, source: Source) {
+        self.sources.entry(slot).or_insert(source);
         self.order.insert((self.urgency(slot), slot));
     }
 
@@ -109,22 +125,22 @@ impl PullQueue {
         self.order.first().map(|(_, slot)| *slot)
     }
 
-    /// Removes the most urgent slot, and returns it with its peer.
-    pub(super) fn pop(&mut self) -> Option<(Slot, MemberNumber)> {
+    /// Removes the most urgent slot, and returns it with its source.
+    pub(super) fn pop(&mut self) -> Option<(Slot, Source)> {
         let (_, slot) = self.order.pop_first()?;
-        self.peers.remove_entry(&slot)
+        self.sources.remove_entry(&slot)
     }
 
     pub(super) fn contains(&self, slot: Slot) -> bool {
-        self.peers.contains_key(&slot)
+        self.sources.contains_key(&slot)
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.peers.is_empty()
+        self.sources.is_empty()
     }
 
     pub(super) fn slots(&self) -> impl Iterator<Item = &Slot> {
-        self.peers.keys()
+        self.sources.keys()
     }
 }
 
@@ -147,7 +163,9 @@ mod tests {
         ];
         let mut queue = PullQueue::default();
         queue.reorder(&partitions, me, |_| false, |_, _| true);
-        [21, 2, 11, 1, 20, 3, 30, 11].into_iter().for_each(|number| queue.push(slot(number), peer));
+        [21, 2, 11, 1, 20, 3, 30, 11]
+            .into_iter()
+            .for_each(|number| queue.push(slot(number), Source::Preferred(peer)));
         assert_eq!(queue.first(), Some(slot(11)));
 
         partitions[2].change = Some(Change::Settle { incoming: me, before: vec![vec![peer]] });

@@ -112,6 +112,7 @@ const GUARDED: &[(Rule, &str)] = &[
     (Rule::SeatFirst, "a_joining_replica_has_no_vote"),
     (Rule::Fence, "a_replica_refuses_requests_of_an_older_replica_set"),
     (Rule::AfterFence, "a_pull_from_before_the_fence_does_not_count"),
+    (Rule::CaughtUpCovers, "a_source_that_lost_data_after_the_round_counts_for_nothing"),
     (Rule::Enough, "a_new_replica_pulls_from_enough_replicas"),
     (Rule::EverySet, "a_new_replica_pulls_from_every_replica_set"),
     (Rule::ZonePull, "a_new_replica_pulls_from_enough_of_its_zone"),
