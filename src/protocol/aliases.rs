@@ -6,7 +6,7 @@
 use crate::causality::{
     Actor, Dot, DotSet, RetiredActors, Runs, Value, ValueRef, VersionVectorRef,
 };
-use crate::fields::Reader;
+use crate::fields::{Malformed, Reader};
 use crate::ring::{MemberNumber, Ring, Slot, View};
 use crate::rules::Rule;
 use crate::types::Subkey;
@@ -36,6 +36,12 @@ macro_rules! released_names {
         pub use $crate::{
             causality, fields, key, pack, released_names, ring, rules, shell, timeouts, types, wire,
         };
+    };
+    (fields::WriteFields) => {
+        #[doc(hidden)]
+        fn put_run(&mut self, bytes: &[u8]) {
+            self.put_byte_string(bytes)
+        }
     };
     (resp) => {
         #[doc(hidden)]
@@ -185,6 +191,13 @@ impl<'a> ValueRef<'a> {
     pub fn written(bytes: &'a [u8]) -> Self {
         let value = Value::decode(&mut Reader::new(bytes)).expect("it was written as a value");
         Self::appended(bytes, value.meta.expires_at())
+    }
+}
+
+#[doc(hidden)]
+impl<'a> Reader<'a> {
+    pub fn run(&mut self) -> Result<&'a [u8], Malformed> {
+        self.byte_string()
     }
 }
 

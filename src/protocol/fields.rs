@@ -1,5 +1,5 @@
 //! Encodes and decodes binary fields: fixed little-endian integers, varints, and length-prefixed
-//! byte strings (*runs*).
+//! byte strings.
 //!
 //! Invariant: a reader never reads past its input, and checks a length against the remaining bytes
 //! before anything is allocated. The worst outcome of any input is [`Malformed`]. Not here: the
@@ -27,7 +27,9 @@ pub trait WriteFields {
     /// An unsigned LEB128 varint: 1 byte below 128, at most 10 bytes.
     fn put_varint(&mut self, value: u64);
     /// A varint length, then that many bytes.
-    fn put_run(&mut self, bytes: &[u8]);
+    fn put_byte_string(&mut self, bytes: &[u8]);
+
+    crate::released_names!(fields::WriteFields);
 }
 
 // The methods are inlined, because a call would cost more than most of their bodies.
@@ -61,7 +63,7 @@ impl WriteFields for Vec<u8> {
         self.push(value as u8);
     }
     #[inline]
-    fn put_run(&mut self, bytes: &[u8]) {
+    fn put_byte_string(&mut self, bytes: &[u8]) {
         self.put_varint(bytes.len() as u64);
         self.extend_from_slice(bytes);
     }
@@ -184,7 +186,7 @@ impl<'a> Reader<'a> {
 
     /// A varint length, then that many bytes.
     #[inline]
-    pub fn run(&mut self) -> Result<&'a [u8], Malformed> {
+    pub fn byte_string(&mut self) -> Result<&'a [u8], Malformed> {
         let len = self.count(1)?;
         self.take(len)
     }
@@ -192,7 +194,7 @@ impl<'a> Reader<'a> {
     /// A varint length, then that many bytes of UTF-8.
     #[inline]
     pub fn text(&mut self) -> Result<&'a str, Malformed> {
-        std::str::from_utf8(self.run()?).map_err(|_| Malformed("text is not UTF-8"))
+        std::str::from_utf8(self.byte_string()?).map_err(|_| Malformed("text is not UTF-8"))
     }
 
     /// Ends reading, and fails if any bytes are left over.
@@ -231,7 +233,7 @@ mod tests {
     fn lengths_are_checked_before_they_are_believed() {
         let mut bytes = Vec::new();
         bytes.put_varint(u64::MAX);
-        assert!(Reader::new(&bytes).run().is_err());
-        assert!(Reader::new(&[5, 1, 2]).run().is_err());
+        assert!(Reader::new(&bytes).byte_string().is_err());
+        assert!(Reader::new(&[5, 1, 2]).byte_string().is_err());
     }
 }

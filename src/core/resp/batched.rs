@@ -6,7 +6,7 @@
 //! | field of a command's body | form |
 //! |---|---|
 //! | flags: 1 for RESP3, 2 if writes are strict, 4 for a bare delete, 8 if a TTL follows | u8 |
-//! | the connection's bucket, and its name | two runs of UTF-8 |
+//! | the connection's bucket, and its name | two byte strings of UTF-8 |
 //! | the default TTL of the bucket, in milliseconds | u64, or nothing |
 //! | the command, or the key of a bare delete | the rest |
 //!
@@ -110,8 +110,8 @@ fn put_key(bucket: &[u8], key: &[u8], out: &mut Vec<u8>) {
 /// [`KeyAccess::Overwrite`].
 pub fn put_batched_delete(key: &Key, out: &mut Vec<u8>) {
     out.put_byte(IS_DELETE);
-    out.put_run(key.bucket().as_bytes());
-    out.put_run(b"");
+    out.put_byte_string(key.bucket().as_bytes());
+    out.put_byte_string(b"");
     out.extend_from_slice(key.key());
 }
 
@@ -137,8 +137,8 @@ impl<'a> Body<'a> {
         let version = if settings.version == Version::Three { IS_RESP3 } else { 0 };
         let strictness = if is_strict { IS_STRICT } else { 0 };
         out.put_byte(version | strictness | if ttl_ms.is_some() { HAS_TTL } else { 0 });
-        out.put_run(settings.bucket.as_bytes());
-        out.put_run(settings.name.as_bytes());
+        out.put_byte_string(settings.bucket.as_bytes());
+        out.put_byte_string(settings.name.as_bytes());
         if let Some(ttl_ms) = ttl_ms {
             out.put_u64_le(ttl_ms);
         }
@@ -149,8 +149,8 @@ impl<'a> Body<'a> {
     pub(super) fn read(bytes: &'a [u8]) -> Option<Self> {
         let mut reader = Reader::new(bytes);
         let flags = reader.byte().ok()?;
-        let bucket = reader.run().ok()?;
-        let name = reader.run().ok()?;
+        let bucket = reader.byte_string().ok()?;
+        let name = reader.byte_string().ok()?;
         let default_ttl_ms = if flags & HAS_TTL != 0 { Some(reader.u64_le().ok()?) } else { None };
         Some(Body { flags, bucket, name, default_ttl_ms, command: reader.rest() })
     }

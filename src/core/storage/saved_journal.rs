@@ -49,7 +49,7 @@ impl<'a> SavedJournal<'a> {
         }
         out.put_varint(self.first);
         out.put_varint(self.keys.len() as u64);
-        self.keys.iter().for_each(|key| out.put_run(key));
+        self.keys.iter().for_each(|key| out.put_byte_string(key));
         let checksum = crc32c(&out);
         out.put_u32_le(checksum);
         out
@@ -69,8 +69,9 @@ impl<'a> SavedJournal<'a> {
             .map(|_| Ok(JournalEnd { journal: reader.u64_le()?, end: reader.varint()? }))
             .collect::<Result<_, Malformed>>()?;
         let first = reader.varint()?;
-        let keys: Vec<_> =
-            (0..reader.count(KEY_BYTES_MIN)?).map(|_| reader.run()).collect::<Result<_, _>>()?;
+        let keys: Vec<_> = (0..reader.count(KEY_BYTES_MIN)?)
+            .map(|_| reader.byte_string())
+            .collect::<Result<_, _>>()?;
         reader.finish()?;
         if first > FIRST_MAX || keys.iter().any(|key| Key::check_bytes(key).is_err()) {
             return Err(Malformed("a record is invalid"));

@@ -150,9 +150,9 @@ impl<'a> ValueRef<'a> {
         let mut reader = Reader::new(encoded);
         let _format_operation_and_stamp =
             reader.take(1 + size_of::<u128>() + size_of::<u64>()).ok()?;
-        let _writer = reader.run().ok()?;
+        let _writer = reader.byte_string().ok()?;
         VersionVectorRef::read(&mut reader)?;
-        reader.run().ok()
+        reader.byte_string().ok()
     }
 
     /// Returns `Some` if `bytes` are exactly one encoded value, and its context is `seen`.
@@ -161,7 +161,7 @@ impl<'a> ValueRef<'a> {
         let mut reader = Reader::new(bytes);
         let expires_at = expiry(&mut reader).ok()?;
         let context = reader.take(seen.bytes.len()).ok()?;
-        reader.run().ok()?;
+        reader.byte_string().ok()?;
         (context == seen.bytes && reader.rest().is_empty())
             .then_some(ValueRef { bytes, expires_at })
     }
@@ -171,7 +171,7 @@ impl<'a> ValueRef<'a> {
         let mut reader = Reader::new(bytes);
         expiry(&mut reader).is_ok()
             && VersionVectorRef::read(&mut reader).is_some()
-            && reader.run().is_ok()
+            && reader.byte_string().is_ok()
             && reader.rest().is_empty()
     }
 
@@ -212,7 +212,7 @@ impl<'a> ValueRef<'a> {
         out.put_u64_le(stamp);
         legacy_ttl::put(out, writer, ttl_ms);
         out.extend_from_slice(seen);
-        out.put_run(bytes);
+        out.put_byte_string(bytes);
         ttl_ms.map(|ms| stamp.saturating_add(ms))
     }
 }
@@ -224,7 +224,7 @@ fn expiry(reader: &mut Reader<'_>) -> Result<Option<u64>, Malformed> {
         return Err(Malformed("a value of a later format"));
     }
     let (_operation, stamp) = (reader.u128_le()?, reader.u64_le()?);
-    let writer = reader.run()?;
+    let writer = reader.byte_string()?;
     // Most writer names are ASCII and carry no TTL, which is quicker to check than UTF-8.
     if writer.iter().all(|byte| (1..0x80).contains(byte)) {
         return Ok(None);

@@ -31,11 +31,11 @@ pub fn join(name: &str, ttl_ms: Option<u64>) -> Cow<'_, str> {
     }
 }
 
-/// Appends the text of [`join`] as a run, without allocating.
+/// Appends the text of [`join`] as a byte string, without allocating.
 #[inline]
 pub fn put(out: &mut Vec<u8>, name: &str, ttl_ms: Option<u64>) {
     match ttl_ms {
-        None => out.put_run(name.as_bytes()),
+        None => out.put_byte_string(name.as_bytes()),
         Some(ms) => put_with_suffix(out, name, ms),
     }
 }
@@ -98,7 +98,7 @@ mod tests {
         for ms in [0, 1, 9, 10, 99, 100, 90_000, u64::MAX] {
             let (text, mut appended, mut joined) = (join("ann", Some(ms)), vec![7], vec![7]);
             put(&mut appended, "ann", Some(ms));
-            joined.put_run(text.as_bytes());
+            joined.put_byte_string(text.as_bytes());
             assert_eq!((appended, suffix_len(ms)), (joined, text.len() - "ann".len()));
         }
     }

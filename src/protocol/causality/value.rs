@@ -53,13 +53,13 @@ impl Value {
         out.put_u64_le(self.meta.stamp);
         legacy_ttl::put(out, &self.meta.writer, self.meta.ttl_ms);
         self.meta.context.encode(out);
-        out.put_run(&self.bytes);
+        out.put_byte_string(&self.bytes);
     }
 
     /// Reads what [`Value::encode`] wrote from the reader's front. The bytes are copied.
     pub fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let meta = Meta::decode(reader)?;
-        let bytes = Bytes::copy_from_slice(reader.run()?);
+        let bytes = Bytes::copy_from_slice(reader.byte_string()?);
         Ok(Value { meta, bytes })
     }
 
@@ -67,7 +67,7 @@ impl Value {
     /// buffer that `reader` reads.
     pub fn decode_shared(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Self, Malformed> {
         let meta = Meta::decode(reader)?;
-        let bytes = whole.slice_ref(reader.run()?);
+        let bytes = whole.slice_ref(reader.byte_string()?);
         Ok(Value { meta, bytes })
     }
 }

@@ -364,7 +364,7 @@ fn answer(
         // The fields of `GetReply`: replicas that answered, replicas needed, no omitted values (two
         // bytes), and replicas as the source.
         out.extend_from_slice(&[read.answered, read.answered, 0, 0, 0]);
-        out.put_run(&context);
+        out.put_byte_string(&context);
         out.put_byte(u8::from(read.value.is_some()));
         let Some((dot, pointer)) = read.value else { return whole.then_some(()) };
         out.put_u64_le(dot.actor.bits());

@@ -90,7 +90,7 @@ impl Unsaved {
 pub(super) struct SlotCopy {
     /// Its part of the manifest.
     pub(super) state: Vec<u8>,
-    /// For each changed entry the key and the value of its row, as two runs of bytes. An empty value
+    /// For each changed entry the key and the value of its row, as two byte strings. An empty value
     /// is a tombstone.
     pub(super) rows: Vec<u8>,
 }
@@ -140,7 +140,7 @@ impl Cut {
             }
             for slot in self.slots.values() {
                 let mut reader = Reader::new(&slot.rows);
-                while let (Ok(key), Ok(value)) = (reader.run(), reader.run()) {
+                while let (Ok(key), Ok(value)) = (reader.byte_string(), reader.byte_string()) {
                     writer.add(key, Some(value).filter(|it| !it.is_empty()))?;
                 }
             }

@@ -87,7 +87,7 @@ fn read_count(reader: &mut Reader<'_>) -> Result<u64, Malformed> {
 }
 
 fn read_key(reader: &mut Reader<'_>) -> Result<Key, Malformed> {
-    Subkey::stored_key(Bytes::copy_from_slice(reader.run()?))
+    Subkey::stored_key(Bytes::copy_from_slice(reader.byte_string()?))
         .map_err(|_| Malformed("an invalid key"))
 }
 
@@ -157,13 +157,13 @@ impl SlotIndex {
         put_list(out, self.deletes.iter(), |out, (dot, delete)| {
             put_dot(out, *dot);
             out.put_varint(delete.recorded.into());
-            out.put_run(&delete.key.to_bytes());
+            out.put_byte_string(&delete.key.to_bytes());
         });
         let summaries = self.collections.iter().flat_map(|it| it.summaries.iter());
         let large = summaries.filter(|(_, it)| it.is_partial || it.entries() > small_entries);
         put_list(out, large, |out, ((_, key), summary)| {
             // The marks of a slot belong to no valid key, so a subkey stands for the key.
-            out.put_run(Subkey::first_position(key).as_bytes());
+            out.put_byte_string(Subkey::first_position(key).as_bytes());
             summary.encode(out);
         });
     }
@@ -191,7 +191,7 @@ impl Index {
                 &delta,
             );
             out.put_varint((*recorded).into());
-            out.put_run(&record);
+            out.put_byte_string(&record);
         });
         self.space.encode(out);
         put_list(out, self.buckets.0.iter(), |out, ((bucket, slot), count)| {
@@ -199,7 +199,9 @@ impl Index {
             out.put_u16_le(slot.number());
             out.put_varint((*count).into());
         });
-        put_list(out, self.void_subtotals.iter(), |out, (_, key)| out.put_run(key.as_bytes()));
+        put_list(out, self.void_subtotals.iter(), |out, (_, key)| {
+            out.put_byte_string(key.as_bytes())
+        });
         put_by_slot(out, &self.deadlines.by_slot());
         put_by_slot(out, &self.stored.as_ref().expect("only an index with runs takes cuts").floors);
         bytes
@@ -296,7 +298,7 @@ impl Index {
             Ok((dot, LoggedDelete { recorded, key: PackedKey::new(read_key(it)?.as_bytes()) }))
         })?;
         let large: BTreeMap<_, _> = read_list(reader, |it| {
-            let first = it.run()?;
+            let first = it.byte_string()?;
             let (bucket, name, _) =
                 ringdove_protocol::key::split_subkey(first).ok_or(Malformed("an invalid key"))?;
             let token =
@@ -331,7 +333,7 @@ fn read_hint(
     retired: &RetiredActors,
 ) -> Result<(HintId, (u32, HintHead)), Malformed> {
     let recorded = small_varint(reader)?;
-    let Some(Ok(mut record)) = Records::of_manifest(reader.run()?).next() else {
+    let Some(Ok(mut record)) = Records::of_manifest(reader.byte_string()?).next() else {
         return Err(Malformed("an invalid hint"));
     };
     record.resolve(retired).map_err(|_| UNRESOLVED)?;

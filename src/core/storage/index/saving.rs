@@ -19,7 +19,7 @@ fn put_row(out: &mut Vec<u8>, token: Token, key: &[u8], value: &[u8]) {
     out.put_varint((TOKEN_BYTES + key.len()) as u64);
     out.extend_from_slice(&token.0.to_be_bytes());
     out.extend_from_slice(key);
-    out.put_run(value);
+    out.put_byte_string(value);
 }
 
 impl SlotIndex {

@@ -53,7 +53,7 @@ impl RunCursor {
     fn read_row(&mut self) -> Result<(), Malformed> {
         let mut reader = Reader::new(&self.block[self.next_row..]);
         let shared = reader.varint()? as usize;
-        let rest = reader.run()?;
+        let rest = reader.byte_string()?;
         if shared > self.key.len() || shared + rest.len() < TOKEN_BYTES {
             return Err(Malformed("a key without its beginning"));
         }

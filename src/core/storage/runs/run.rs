@@ -104,7 +104,7 @@ impl Directory {
         for block in 0..self.blocks.len() {
             let range = self.range(block);
             out.put_varint(range.end - range.start);
-            out.put_run(self.separator(block));
+            out.put_byte_string(self.separator(block));
         }
         self.filter.encode(&mut out);
         out
@@ -122,7 +122,7 @@ impl Directory {
         let mut offset = 0;
         for _ in 0..count {
             offset += u64::from(small_varint(&mut reader)?);
-            separators.extend_from_slice(reader.run()?);
+            separators.extend_from_slice(reader.byte_string()?);
             blocks.push(BlockEnd { offset, separator: separators.len() });
         }
         let filter = Filter::decode(&mut reader)?;
@@ -347,7 +347,7 @@ impl<'a> RunWriter<'a> {
             shared = 0;
         }
         self.block.put_varint(shared as u64);
-        self.block.put_run(&key[shared..]);
+        self.block.put_byte_string(&key[shared..]);
         self.block.put_varint(value.map_or(0, |value| value.len() as u64 + 1));
         self.block.extend_from_slice(value.unwrap_or_default());
         self.directory.rows += 1;

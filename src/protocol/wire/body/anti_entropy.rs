@@ -7,7 +7,7 @@ use crate::wire::{
     AntiEntropyPage, Clocks, ClocksWanted, PageRequest, RetiredDotsReport, RetiredDotsRequest,
 };
 
-/// The minimum size of a key and its entry: a key's run, an empty set, no values.
+/// The minimum size of a key and its entry: a key's byte string, an empty set, no values.
 const ENTRY_BYTES: usize = 4 + 2 + 1;
 /// The minimum size of a dot and a key.
 const DELETE_BYTES: usize = 16 + 4;
@@ -91,7 +91,7 @@ impl Body for RetiredDotsReport {
 /// |---|---|
 /// | nonce | u64 |
 /// | clock | set |
-/// | after | key, or an empty run at the slot's beginning |
+/// | after | key, or an empty byte string at the slot's beginning |
 /// | began | flag, then a set where it is 1 |
 impl Body for PageRequest {
     fn put(&self, out: &mut Vec<u8>) {
@@ -117,8 +117,8 @@ impl Body for PageRequest {
 /// |---|---|
 /// | nonce | u64 |
 /// | clock, began | set each |
-/// | after | key, or an empty run at the slot's beginning |
-/// | upto | key, or an empty run at the slot's end |
+/// | after | key, or an empty byte string at the slot's beginning |
+/// | upto | key, or an empty byte string at the slot's end |
 /// | entries | count, then per entry: key, entry with values or none |
 /// | deletes | count, then per delete: dot, key |
 /// | mark | flag, then a set where it is 1 |

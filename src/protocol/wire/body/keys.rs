@@ -8,7 +8,7 @@ use crate::wire::{Listed, ListedNames, ListedSlot};
 
 /// The minimum size of a slot: its number, a flag, an empty set, no keys.
 const SLOT_BYTES: usize = 2 + 1 + 2 + 1;
-/// The minimum size of a key and its entry: a key's run, an empty set, no values.
+/// The minimum size of a key and its entry: a key's byte string, an empty set, no values.
 const KEY_BYTES: usize = 4 + 2 + 1;
 /// The minimum size of a key alone.
 const NAME_BYTES: usize = 4;
@@ -22,7 +22,7 @@ const HAS_EXPIRED: u8 = 2;
 /// | expired | dots; only with flag 2 |
 /// | flags | 1: the replica counts; 2: it names expired values, since protocol 7 |
 /// | keys | count, then per key: key, entry without values |
-/// | names | only if they were asked for: count, each key, and the next name as a run, empty at the end |
+/// | names | only if they were asked for: count, each key, and the next name as a byte string, empty at the end |
 impl Body for Listed {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u64_le(self.through.0);
@@ -44,7 +44,7 @@ impl Body for Listed {
         if let Some(ListedNames { keys, next }) = &self.names {
             out.put_varint(keys.len() as u64);
             keys.iter().for_each(|key| out.put_key(key));
-            out.put_run(next.as_deref().unwrap_or_default());
+            out.put_byte_string(next.as_deref().unwrap_or_default());
         }
     }
 
@@ -60,7 +60,7 @@ impl Body for Listed {
 fn names(fields: &mut BodyReader<'_>) -> Result<ListedNames, Malformed> {
     let count = fields.reader.count(NAME_BYTES)?;
     let keys = (0..count).map(|_| fields.key()).collect::<Result<_, _>>()?;
-    let next = Some(fields.reader.run()?.to_vec()).filter(|name| !name.is_empty());
+    let next = Some(fields.reader.byte_string()?.to_vec()).filter(|name| !name.is_empty());
     Ok(ListedNames { keys, next })
 }
 

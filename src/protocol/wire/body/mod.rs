@@ -1,8 +1,8 @@
 //! The fixed bodies of messages, byte by byte. Each format is a table at the message's `impl Body`.
 //!
-//! All integers are little-endian; a *run* is a varint length and that many bytes; a *count* is a
-//! varint. A value's bytes come last and in one piece, so that what a client encoded once is
-//! forwarded and logged without being taken apart.
+//! All integers are little-endian; a *byte string* is a varint length and that many bytes; a
+//! *count* is a varint. A value's bytes come last and in one piece, so that what a client encoded
+//! once is forwarded and logged without being taken apart.
 //!
 //! Invariant: a message has one encoding, and the decoder refuses any other. Values keep their
 //! bytes in the frame that brought them, and everything else is copied out of it. Not here:

@@ -3,7 +3,7 @@
 //! | part | form |
 //! |---|---|
 //! | flag | u8: 0 or 1 |
-//! | key | run: [`Key::as_bytes`]; an empty run where there may be none |
+//! | key | byte string: [`Key::as_bytes`]; an empty byte string where there may be none |
 //! | dot | actor u64, counter u64 |
 //! | dots | count, then dots |
 //! | set | [`DotSet::encode`] |
@@ -132,11 +132,11 @@ impl WriteParts for Vec<u8> {
     }
 
     fn put_key(&mut self, key: &Key) {
-        self.put_run(key.as_bytes());
+        self.put_byte_string(key.as_bytes());
     }
 
     fn put_key_or_none(&mut self, key: Option<&Key>) {
-        self.put_run(key.map_or(&[], Key::as_bytes));
+        self.put_byte_string(key.map_or(&[], Key::as_bytes));
     }
 
     fn put_dot(&mut self, dot: Dot) {
@@ -202,21 +202,21 @@ impl BodyReader<'_> {
             .ok_or(Malformed("an invalid level"))
     }
 
-    /// A run, copied out of the frame.
-    pub(super) fn copied_run(&mut self) -> Result<Bytes, Malformed> {
-        Ok(Bytes::copy_from_slice(self.reader.run()?))
+    /// A byte string, copied out of the frame.
+    pub(super) fn copied_byte_string(&mut self) -> Result<Bytes, Malformed> {
+        Ok(Bytes::copy_from_slice(self.reader.byte_string()?))
     }
 
     /// A key, copied out of the frame. Keys stay in the index long after their frames, and a slice
     /// would keep the whole frame in memory.
     /// A key or a subkey.
     pub(super) fn key(&mut self) -> Result<Key, Malformed> {
-        key(self.reader.run()?)
+        key(self.reader.byte_string()?)
     }
 
     /// A key that a client may name.
     pub(super) fn client_key(&mut self) -> Result<Key, Malformed> {
-        client_key(self.reader.run()?)
+        client_key(self.reader.byte_string()?)
     }
 
     /// A key that fills the rest of the body.
@@ -226,7 +226,7 @@ impl BodyReader<'_> {
     }
 
     pub(super) fn key_or_none(&mut self) -> Result<Option<Key>, Malformed> {
-        match self.reader.run()? {
+        match self.reader.byte_string()? {
             [] => Ok(None),
             bytes => key(bytes).map(Some),
         }

@@ -11,14 +11,14 @@ const EVENT: u8 = 2;
 
 /// | field | form |
 /// |---|---|
-/// | bucket | run of UTF-8 |
+/// | bucket | byte string of UTF-8 |
 /// | origin | u8: 0 for a client, 1 for one whose message crosses buckets, 2 for an event |
 /// | event_id | u64, only for an event |
-/// | channel | run |
+/// | channel | byte string |
 /// | message | the rest |
 impl Body for Publish {
     fn put(&self, out: &mut Vec<u8>) {
-        out.put_run(self.bucket.as_bytes());
+        out.put_byte_string(self.bucket.as_bytes());
         match self.event_id {
             Some(id) => {
                 out.put_byte(EVENT);
@@ -26,7 +26,7 @@ impl Body for Publish {
             }
             None => out.put_flag(self.crosses_buckets),
         }
-        out.put_run(&self.channel);
+        out.put_byte_string(&self.channel);
         out.extend_from_slice(&self.message);
     }
 
@@ -37,7 +37,7 @@ impl Body for Publish {
             return Err(Malformed("the origin of a message is unknown"));
         }
         let event_id = if origin == EVENT { Some(fields.reader.u64_le()?) } else { None };
-        let channel = fields.copied_run()?;
+        let channel = fields.copied_byte_string()?;
         // The channel of an event may end with a key.
         if channel.len() > CHANNEL_BYTES_MAX + event_id.map_or(0, |_| KEY_BYTES_MAX) {
             return Err(Malformed("the name of a channel is too long"));

@@ -27,9 +27,9 @@ const CONFLICTING_OPTIONS: Malformed = Malformed("options of a put that do not g
 /// | options | u8: 1 strict, 2 has a value, 4 overwrite, 8 has a context, 16 retry, 32, 64 |
 /// | timeout_ms | u32 |
 /// | operation | u128 |
-/// | writer | run, UTF-8, as long as [`Write::check`] allows |
-/// | key | run |
-/// | context | run, only with option 8 |
+/// | writer | byte string, UTF-8, as long as [`Write::check`] allows |
+/// | key | byte string |
+/// | context | byte string, only with option 8 |
 /// | TTL | varint, milliseconds, only with option 32; since protocol 7 |
 /// | deadline | varint, milliseconds since 1970, only with options 32 and 64 |
 /// | value | the rest, only with option 2 |
@@ -60,7 +60,7 @@ impl Body for Write {
         let basis = match options & !(STRICT | HAS_VALUE | AGAIN | HAS_TTL | HAS_DEADLINE) {
             0 => Basis::Blind,
             OVERWRITE => Basis::Overwrite,
-            HAS_CONTEXT => Basis::Context(fields.copied_run()?),
+            HAS_CONTEXT => Basis::Context(fields.copied_byte_string()?),
             _ => return Err(CONFLICTING_OPTIONS),
         };
         let ttl = take_ttl(&mut fields.reader, options)?;
@@ -124,10 +124,10 @@ fn put_write(put: &Put, ttl: Option<Ttl>, out: &mut Vec<u8>) {
     out.put_byte(options);
     out.put_u32_le(put.timeout_ms);
     out.put_u128_le(put.operation);
-    out.put_run(put.writer.as_bytes());
+    out.put_byte_string(put.writer.as_bytes());
     out.put_key(&put.key);
     if let Some(token) = context {
-        out.put_run(token);
+        out.put_byte_string(token);
     }
     if let Some(Ttl { ms, deadline }) = ttl {
         out.put_varint(ms);
@@ -196,7 +196,7 @@ impl Body for PutReply {
 /// |---|---|
 /// | level | as in a put |
 /// | timeout_ms | u32 |
-/// | floor | run |
+/// | floor | byte string |
 /// | key | the rest |
 ///
 /// `forwarded` is a flag of the header.
@@ -212,14 +212,14 @@ impl Body for Get {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_level(self.level);
         out.put_u32_le(self.timeout_ms);
-        out.put_run(&self.floor);
+        out.put_byte_string(&self.floor);
         out.extend_from_slice(self.key.as_bytes());
     }
 
     fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let level = fields.level()?;
         let timeout_ms = fields.reader.u32_le()?;
-        let floor = Bytes::copy_from_slice(fields.reader.run()?);
+        let floor = Bytes::copy_from_slice(fields.reader.byte_string()?);
         let key = fields.key_to_the_end()?;
         Ok(Get { key, floor, level, timeout_ms, forwarded: false })
     }
@@ -250,7 +250,7 @@ impl Body for Read {
 /// | answered, needed | u8 each |
 /// | omitted | u16 |
 /// | source | u8: 0 replicas, 1 hints, 2 recovering |
-/// | context | run |
+/// | context | byte string |
 /// | values | values |
 impl Body for GetReply {
     fn put(&self, out: &mut Vec<u8>) {
@@ -262,7 +262,7 @@ impl Body for GetReply {
             Source::Hints => 1,
             Source::Recovering => 2,
         });
-        out.put_run(&self.context);
+        out.put_byte_string(&self.context);
         out.put_values(&self.values);
     }
 
@@ -276,7 +276,7 @@ impl Body for GetReply {
             2 => Source::Recovering,
             _ => return Err(Malformed("an invalid source")),
         };
-        let context = fields.copied_run()?;
+        let context = fields.copied_byte_string()?;
         let values = fields.values()?;
         Ok(GetReply { values, omitted, context, answered, needed, source })
     }

@@ -213,10 +213,10 @@ impl<'a> PutRef<'a> {
         let timeout_ms = reader.u32_le().ok()?;
         let operation = reader.u128_le().ok()?;
         let writer = reader.text().ok()?;
-        let key = key(reader.run().ok()?)?;
+        let key = key(reader.byte_string().ok()?)?;
         let context = match options & !(STRICT | HAS_VALUE | HAS_TTL | HAS_DEADLINE) {
             OVERWRITE => None,
-            WITH_CONTEXT => Some(reader.run().ok()?),
+            WITH_CONTEXT => Some(reader.byte_string().ok()?),
             _ => return None,
         };
         let ttl = take_ttl(&mut reader, options).ok()?;
@@ -285,9 +285,9 @@ impl<'a> PutRef<'a> {
         out.put_byte(basis | ttl | if self.strict { STRICT } else { 0 });
         out.put_u32_le(self.timeout_ms);
         out.put_u128_le(self.operation);
-        out.put_run(self.writer.as_bytes());
-        out.put_run(self.key);
-        self.context.into_iter().for_each(|context| out.put_run(context));
+        out.put_byte_string(self.writer.as_bytes());
+        out.put_byte_string(self.key);
+        self.context.into_iter().for_each(|context| out.put_byte_string(context));
         self.ttl.map(|ttl| ttl.ms).into_iter().chain(deadline).for_each(|it| out.put_varint(it));
         out.extend_from_slice(self.value.unwrap_or_default());
     }
@@ -298,7 +298,7 @@ impl<'a> GetRef<'a> {
     fn read(mut reader: Reader<'a>) -> Option<Self> {
         let level = level(&mut reader)?;
         let timeout_ms = reader.u32_le().ok()?;
-        let floor = reader.run().ok()?;
+        let floor = reader.byte_string().ok()?;
         let key = key(reader.rest())?;
         floor.is_empty().then_some(GetRef { level, timeout_ms, key })
     }
@@ -307,7 +307,7 @@ impl<'a> GetRef<'a> {
     pub fn put(&self, out: &mut Vec<u8>) {
         out.put_level(self.level);
         out.put_u32_le(self.timeout_ms);
-        out.put_run(&[]);
+        out.put_byte_string(&[]);
         out.extend_from_slice(self.key);
     }
 }
@@ -323,7 +323,7 @@ pub fn is_plain_reply(kind: Kind, body: &[u8]) -> bool {
         // No omitted values (two bytes), and replicas as the source.
         (Kind::GetReply, &[answered, needed, 0, 0, 0, ref rest @ ..]) if answered >= needed => {
             let mut reader = Reader::new(rest);
-            let _context = reader.run().ok()?;
+            let _context = reader.byte_string().ok()?;
             match reader.byte().ok()? {
                 0 => Some(reader.rest().is_empty()),
                 1 => dot(&mut reader).map(|_| ValueRef::is_valid(reader.rest())),
@@ -342,7 +342,7 @@ impl<'a> StoreRef<'a> {
         if reader.byte().ok()? != 0 {
             return None;
         }
-        let key = key(reader.run().ok()?)?;
+        let key = key(reader.byte_string().ok()?)?;
         StoreRef::read_delta(key, reader)
     }
 
@@ -364,7 +364,7 @@ impl<'a> StoreRef<'a> {
     /// Appends the whole body of a delete.
     pub fn put_delete(out: &mut Vec<u8>, key: &[u8], seen: &[u8], dot: Dot) {
         out.put_byte(0);
-        out.put_run(key);
+        out.put_byte_string(key);
         out.extend_from_slice(seen);
         out.put_byte(DELETED);
         put_dot(out, dot);
@@ -377,7 +377,7 @@ impl<'a> StoreRef<'a> {
     #[inline]
     pub fn put_head(out: &mut Vec<u8>, key: &[u8], seen: &[u8], dot: Dot) {
         out.put_byte(0);
-        out.put_run(key);
+        out.put_byte_string(key);
         out.extend_from_slice(seen);
         // No delete, and one value.
         out.extend_from_slice(&[0, 1]);
@@ -390,10 +390,10 @@ impl<'a> BatchRef<'a> {
     /// is malformed.
     pub fn read(body: &'a [u8]) -> Option<Self> {
         let mut reader = Reader::new(body);
-        let key = key(reader.run().ok()?)?;
+        let key = key(reader.byte_string().ok()?)?;
         let is_hint = reader.byte().ok()? != 0;
         let needs = VersionVectorRef::read(&mut reader).filter(|_| !is_hint)?;
-        let (deltas, subkey) = (reader.byte().ok()?, reader.run().ok()?);
+        let (deltas, subkey) = (reader.byte().ok()?, reader.byte_string().ok()?);
         let is_one_subkey =
             deltas == 1 && Subkey::parse(subkey).is_some() && parts(subkey) == parts(key);
         let store = StoreRef::read_delta(subkey, reader)
@@ -405,7 +405,7 @@ impl<'a> BatchRef<'a> {
 impl<'a> FetchRef<'a> {
     #[inline]
     fn read(mut reader: Reader<'a>) -> Option<Self> {
-        let key = key(reader.run().ok()?)?;
+        let key = key(reader.byte_string().ok()?)?;
         let (have, renewal) = match reader.byte().ok()? {
             0 => (None, None),
             1 => (Some(dot(&mut reader)?), None),
@@ -419,7 +419,7 @@ impl<'a> FetchRef<'a> {
     /// Appends the body, which [`decode`](super::decode) reads as a [`Fetch`](super::Fetch).
     #[inline]
     pub fn put(&self, out: &mut Vec<u8>) {
-        out.put_run(self.key);
+        out.put_byte_string(self.key);
         out.put_byte(u8::from(self.have.is_some()) + u8::from(self.renewal.is_some()));
         self.have.into_iter().for_each(|dot| put_dot(out, dot));
         self.renewal.into_iter().for_each(|dot| put_dot(out, dot));

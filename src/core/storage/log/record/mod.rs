@@ -1,8 +1,8 @@
 //! The encoding of a record, which is one change to the store.
 //!
 //! The common record of a single value has short forms (`short`). All other records have the header
-//! below. Integers are little-endian. `varint` and `run` (a varint length, then bytes) are defined
-//! in [`ringdove_protocol::fields`], and dot sets by [`DotSet::encode`].
+//! below. Integers are little-endian. Varints and byte strings (a varint length, then bytes) are
+//! defined in [`ringdove_protocol::fields`], and dot sets by [`DotSet::encode`].
 //!
 //! | offset | form | what |
 //! |---|---|---|
@@ -12,13 +12,13 @@
 //!
 //! The kinds and their fields, in order, with optional fields in brackets:
 //!
-//! - 1, entry: slot u16 · token u64 · key run · extras varint · dots · \[deletes\] · \[expiries\] ·
-//!   \[renewals\] · residual dot set · values
-//! - 2, gone: slot u16 · token u64 · key run · extras varint · dots · \[deletes\]
+//! - 1, entry: slot u16 · token u64 · key byte string · extras varint · dots · \[deletes\] ·
+//!   \[expiries\] · \[renewals\] · residual dot set · values
+//! - 2, gone: slot u16 · token u64 · key byte string · extras varint · dots · \[deletes\]
 //! - 3, clock: slot u16 · a dot set that is joined into the slot's clock
-//! - 4, hint: ID varint · target member u16 · slot u16 · key run · extras varint · deleted (u8 0,
-//!   or 1 and a dot) · a count of dots, always 0 · \[replaced\] · \[renewals\] · context dot set ·
-//!   values
+//! - 4, hint: ID varint · target member u16 · slot u16 · key byte string · extras varint · deleted
+//!   (u8 0, or 1 and a dot) · a count of dots, always 0 · \[replaced\] · \[renewals\] · context dot
+//!   set · values
 //! - 5, hint done: ID varint
 //! - 6, mark: slot u16 · a dot set that is joined into the slot's low-water mark; the deletes in it
 //!   leave the delete log
@@ -28,8 +28,9 @@
 //!   that are appended to that list
 //! - 9, refused: actor u64; deltas with dots of this actor are refused from now on
 //! - 10, slot reset: slot u16; its clock, entries, delete log and low-water mark are dropped
-//! - 11, range context, since format 7: slot u16 · the key before the range (run, empty at the
-//!   start of the slot) · its last key (run) · a dot set that is a residual context of all its keys
+//! - 11, range context, since format 7: slot u16 · the key before the range (byte string, empty at
+//!   the start of the slot) · its last key (byte string) · a dot set that is a residual context of
+//!   all its keys
 //! - 17 and 18: reserved for policies, 18 for those of buckets; no release writes them yet
 //!
 //! A *dot* is an actor (u64) and a counter (varint). *Dots* are a varint count and that many dots.

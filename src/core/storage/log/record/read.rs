@@ -189,7 +189,7 @@ impl<'a> Fields<'a> {
         }
         let slot = self.slot().ok()?;
         let _token = self.reader.u64_le().ok()?;
-        let key = self.reader.run().ok().filter(|key| Subkey::check_stored(key).is_ok())?;
+        let key = self.reader.byte_string().ok().filter(|key| Subkey::check_stored(key).is_ok())?;
         let extras = self.reader.varint().ok()?;
         let dots = self.reader.varint().ok()?;
         let added = (dots == 1).then(|| self.dot().ok()).flatten();
@@ -272,8 +272,10 @@ impl<'a> Fields<'a> {
     fn range_context(&mut self) -> Result<Record, Malformed> {
         let slot = self.slot()?;
         let position = |key: Key| (Token::of(&key), key);
-        let after =
-            Some(self.reader.run()?).filter(|key| !key.is_empty()).map(to_key).transpose()?;
+        let after = Some(self.reader.byte_string()?)
+            .filter(|key| !key.is_empty())
+            .map(to_key)
+            .transpose()?;
         let range = RangeContext {
             after: after.map(position),
             last: position(self.key()?),
@@ -290,7 +292,7 @@ impl<'a> Fields<'a> {
     }
 
     fn key(&mut self) -> Result<Key, Malformed> {
-        to_key(self.reader.run()?)
+        to_key(self.reader.byte_string()?)
     }
 
     fn extras(&mut self, known: u64) -> Result<u64, BadRecord> {

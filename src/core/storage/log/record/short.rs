@@ -1,8 +1,8 @@
 //! The short form of the most common record: a key gets a single value that replaces all earlier
 //! ones.
 //!
-//! Its fields are: kind u8 (128 + flags) · slot u16 · key run · counter varint · \[expiry varint\] ·
-//! actor u64 · length u16 · the value's stored bytes.
+//! Its fields are: kind u8 (128 + flags) · slot u16 · key byte string · counter varint · \[expiry
+//! varint\] · actor u64 · length u16 · the value's stored bytes.
 //!
 //! Flag 1 means that the value's dot is new in the slot. Flag 2 means that the key is in the
 //! default bucket, whose name is left out. Flag 4 means that the value has a TTL.
@@ -111,7 +111,7 @@ impl<'a> ShortRecord<'a> {
         let of_key = flag(IS_NEW, self.is_new) | flag(IN_DEFAULT, self.key.in_default);
         out.put_byte(VALUE | of_key | flag(EXPIRES, self.expires.is_some()));
         out.put_u16_le(self.slot.number());
-        out.put_run(self.key.rest);
+        out.put_byte_string(self.key.rest);
         out.put_varint(self.dot.counter);
         if let Some(at) = self.expires {
             out.put_varint(at);
@@ -125,7 +125,7 @@ impl<'a> ShortRecord<'a> {
     ) -> Result<(Self, ValuePointer), Malformed> {
         let kind = reader.byte()?;
         let slot = Slot::new(reader.u16_le()?).ok_or(Malformed("an invalid slot"))?;
-        let key = ShortKey { in_default: kind & IN_DEFAULT != 0, rest: reader.run()? };
+        let key = ShortKey { in_default: kind & IN_DEFAULT != 0, rest: reader.byte_string()? };
         if !key.is_valid() {
             return Err(Malformed("an invalid key"));
         }

@@ -107,7 +107,7 @@ impl<'a> RecordWriter<'a> {
         self.begin(if entry.is_empty() { GONE } else { ENTRY });
         self.out.put_u16_le(slot.number());
         self.out.put_u64_le(token.0);
-        self.out.put_run(key);
+        self.out.put_byte_string(key);
         self.out.put_varint(
             extra(DELETES, !deletes.is_empty())
                 | extra(EXPIRIES, !expiries.is_empty())
@@ -178,7 +178,7 @@ impl<'a> RecordWriter<'a> {
         self.out.put_varint(id.0);
         self.out.put_u16_le(owed_to);
         self.out.put_u16_le(slot.number());
-        self.out.put_run(key.as_bytes());
+        self.out.put_byte_string(key.as_bytes());
         self.out.put_varint(
             extra(REPLACED, !delta.replaced.is_empty())
                 | extra(RENEWALS, !delta.renewals.is_empty()),
@@ -213,8 +213,8 @@ impl<'a> RecordWriter<'a> {
     pub(in crate::storage) fn range_context(mut self, range: &RangeContext) {
         self.begin(RANGE_CONTEXT);
         self.out.put_u16_le(range.slot().number());
-        self.out.put_run(range.after.as_ref().map_or(&[], |(_, key)| key.as_bytes()));
-        self.out.put_run(range.last.1.as_bytes());
+        self.out.put_byte_string(range.after.as_ref().map_or(&[], |(_, key)| key.as_bytes()));
+        self.out.put_byte_string(range.last.1.as_bytes());
         range.context.encode(self.out);
         self.end();
     }
