@@ -4,7 +4,7 @@
 //! Invariant: every public path of a release keeps resolving. `tests/source/released` names them.
 
 use crate::causality::{
-    Actor, Dot, DotSet, RetiredActors, Runs, Value, ValueRef, VersionVectorRef,
+    Actor, CounterRanges, Dot, DotSet, RetiredActors, Value, ValueRef, VersionVectorRef,
 };
 use crate::fields::{Malformed, Reader};
 use crate::ring::{MemberNumber, Ring, Slot, View};
@@ -23,8 +23,9 @@ macro_rules! released_names {
     (causality) => {
         #[doc(hidden)]
         pub use self::{
-            RetiredActors as Dead, ValueRef as UsualValue, VersionVectorRef as Bases,
-            legacy_ttl as lifetime, open_borrowed as open_usual, put_sealed_context as put_token,
+            CounterRanges as Runs, RetiredActors as Dead, ValueRef as UsualValue,
+            VersionVectorRef as Bases, legacy_ttl as lifetime, open_borrowed as open_usual,
+            put_sealed_context as put_token,
         };
     };
     (client) => {
@@ -160,8 +161,19 @@ impl Actor {
 }
 
 #[doc(hidden)]
+impl CounterRanges {
+    pub fn run_count(&self) -> usize {
+        self.range_count()
+    }
+
+    pub fn insert_run(&mut self, first: u64, last: u64) {
+        self.insert_range(first, last)
+    }
+}
+
+#[doc(hidden)]
 impl DotSet {
-    pub fn rows(&self) -> impl ExactSizeIterator<Item = (Actor, &Runs)> {
+    pub fn rows(&self) -> impl ExactSizeIterator<Item = (Actor, &CounterRanges)> {
         self.by_actor()
     }
 

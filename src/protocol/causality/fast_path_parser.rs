@@ -24,7 +24,7 @@ pub struct VersionVectorRef<'a> {
 #[inline(always)]
 fn read_actor(reader: &mut Reader<'_>) -> Option<(Actor, u64)> {
     let actor = Actor::from_bits(reader.u64_le().ok()?);
-    // One run, which begins at 1.
+    // One range, which begins at 1.
     if reader.take(2).ok()? != [1, 1] {
         return None;
     }
@@ -114,7 +114,7 @@ impl<'a> VersionVectorRef<'a> {
 
 #[inline]
 fn put_actor(out: &mut Vec<u8>, (actor, last): (Actor, u64)) {
-    // The two ones after the ID say that there is one run, and that it begins at 1.
+    // The two ones after the ID say that there is one range, and that it begins at 1.
     let mut front = [1; 10];
     front[..8].copy_from_slice(&actor.bits().to_le_bytes());
     out.extend_from_slice(&front);
@@ -126,12 +126,12 @@ impl DotSet {
     /// returns `false`.
     #[inline]
     pub fn put_without_gaps(&self, out: &mut Vec<u8>) -> bool {
-        if self.by_actor().any(|(_, runs)| runs.has_gap() || runs.base() == 0) {
+        if self.by_actor().any(|(_, ranges)| ranges.has_gap() || ranges.base() == 0) {
             return false;
         }
         out.put_varint(self.closed().into());
         out.put_varint(self.by_actor().len() as u64);
-        self.by_actor().for_each(|(actor, runs)| put_actor(out, (actor, runs.base())));
+        self.by_actor().for_each(|(actor, ranges)| put_actor(out, (actor, ranges.base())));
         true
     }
 }

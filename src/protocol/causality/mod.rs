@@ -24,6 +24,7 @@
 //! only when a delta that had seen it is applied. Not here: log records, frames, slots and time.
 
 mod context;
+mod counter_ranges;
 mod dot;
 mod entry;
 mod fast_path_parser;
@@ -31,7 +32,6 @@ mod join;
 pub mod legacy_ttl;
 mod renewal;
 mod retired;
-mod runs;
 mod text;
 mod value;
 mod version_vector;
@@ -43,13 +43,13 @@ pub use context::{
     ContextError, Secret, open_borrowed, open_context, put_sealed_context, put_stamped_context,
     seal_context, seal_stamped_context, stamp_of_context,
 };
+pub use counter_ranges::CounterRanges;
 pub use dot::{Actor, Dot};
 pub use entry::{Applied, Delta, Entry};
 pub use fast_path_parser::{ValueRef, VersionVectorRef, is_live, show_deadline};
 pub use join::{Seen, join};
 pub use renewal::{Renewal, Renewals, later};
 pub use retired::{ListedTwice, Resolve, RetiredActors, Unresolved};
-pub use runs::Runs;
 pub use value::{Meta, Value, as_shown};
 pub use version_vector::DotSet;
 

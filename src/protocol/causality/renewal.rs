@@ -159,7 +159,7 @@ impl Renewals {
     /// About how many bytes [`Renewals::encode`] appends.
     pub fn bytes(&self) -> u64 {
         let context_bytes = |context: &DotSet| -> usize {
-            context.by_actor().map(|(_, runs)| 9 + 3 * runs.run_count()).sum()
+            context.by_actor().map(|(_, ranges)| 9 + 3 * ranges.range_count()).sum()
         };
         self.0.iter().map(|(_, renewal)| 36 + context_bytes(&renewal.context) as u64).sum()
     }
@@ -168,7 +168,7 @@ impl Renewals {
     pub fn memory(&self) -> u64 {
         let actor_count = |(_, renewal): &(Dot, Renewal)| renewal.context.by_actor().len();
         let actors: usize = self.0.iter().map(actor_count).sum();
-        (size_of_val(&self.0[..]) + actors * size_of::<(Actor, super::Runs)>()) as u64
+        (size_of_val(&self.0[..]) + actors * size_of::<(Actor, super::CounterRanges)>()) as u64
     }
 
     /// Appends the encoding in the table above.

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
-use super::{Actor, Dot, DotSet, Runs};
+use super::{Actor, CounterRanges, Dot, DotSet};
 
 const NONCE_BITS_SHOWN: u64 = 0xff_ffff;
 
@@ -51,19 +51,19 @@ impl DotSet {
     /// Parses the text of a set, or of a single dot. Words that this release does not know are
     /// skipped, so that later releases can add some.
     pub fn of_text(text: &str) -> Self {
-        let (mut by_actor, mut closed) = (BTreeMap::<Actor, Runs>::new(), 0);
+        let (mut by_actor, mut closed) = (BTreeMap::<Actor, CounterRanges>::new(), 0);
         for word in text.trim_matches(['{', '}']).split(' ') {
             if let Some(count) = word.strip_prefix("closed=") {
                 closed = count.parse().unwrap_or(0);
             }
-            let Some((actor, runs)) = word.split_once(':') else { continue };
+            let Some((actor, ranges)) = word.split_once(':') else { continue };
             let Some(actor) = Actor::of_text(actor) else { continue };
-            for run in runs.split(',') {
-                let (first, last) = run.split_once('-').unwrap_or((run, run));
+            for range in ranges.split(',') {
+                let (first, last) = range.split_once('-').unwrap_or((range, range));
                 if let (Ok(first @ 1..), Ok(last)) = (first.parse(), last.parse())
                     && first <= last
                 {
-                    by_actor.entry(actor).or_default().insert_run(first, last);
+                    by_actor.entry(actor).or_default().insert_range(first, last);
                 }
             }
         }
@@ -72,12 +72,12 @@ impl DotSet {
 
     /// The set as text without braces, with each actor shown as `name` gives it.
     pub fn words(&self, name: impl Fn(Actor) -> String) -> String {
-        let run = |(first, last)| match first == last {
+        let range = |(first, last)| match first == last {
             true => format!("{first}"),
             false => format!("{first}-{last}"),
         };
-        let actor_text = |(actor, runs): (Actor, &Runs)| {
-            format!("{}:{}", name(actor), runs.iter().map(run).collect::<Vec<_>>().join(","))
+        let actor_text = |(actor, ranges): (Actor, &CounterRanges)| {
+            format!("{}:{}", name(actor), ranges.iter().map(range).collect::<Vec<_>>().join(","))
         };
         let closed = (self.closed() > 0).then(|| format!("closed={}", self.closed()));
         self.by_actor().map(actor_text).chain(closed).collect::<Vec<_>>().join(" ")
@@ -107,7 +107,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_set_comes_back_from_its_text(set in sets(), closed in 0..3u32) {
-            let set = DotSet::unresolved(set.by_actor().map(|(at, runs)| (at, runs.clone())).collect(), closed);
+            let set = DotSet::unresolved(set.by_actor().map(|(at, ranges)| (at, ranges.clone())).collect(), closed);
             let read = DotSet::of_text(&set.to_string());
             prop_assert_eq!(read.to_string(), set.to_string());
         }

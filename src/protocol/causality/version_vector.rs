@@ -8,18 +8,18 @@ use std::hash::Hasher;
 
 use siphasher::sip::SipHasher24;
 
-use super::{Actor, Dot, Resolve, RetiredActors, Runs, Unresolved};
+use super::{Actor, CounterRanges, Dot, Resolve, RetiredActors, Unresolved};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::rules::{Rule, holds};
 
 /// A set of dots: a version vector that may have gaps.
 ///
 /// For each actor it holds a contiguous *base* of counters and a *cloud* of counters above a gap
-/// (see [`Runs`]). It also covers every dot of the first `closed` actors in the ring's list of
-/// retired actors, without naming those dots.
+/// (see [`CounterRanges`]). It also covers every dot of the first `closed` actors in the ring's
+/// list of retired actors, without naming those dots.
 #[derive(Debug, Clone, Default)]
 pub struct DotSet {
-    by_actor: Vec<(Actor, Runs)>,
+    by_actor: Vec<(Actor, CounterRanges)>,
     closed: u32,
     /// The ring's list of retired actors, or a prefix of at least `closed` actors. It serves
     /// look-ups, and takes no part in equality. Empty while `closed` is 0, and until a decoded set
@@ -49,7 +49,7 @@ impl DotSet {
 
     /// The set of the dots of one actor up to `last`.
     pub fn up_to(last: Dot) -> Self {
-        let by_actor = (last.counter > 0).then(|| (last.actor, Runs::up_to(last.counter)));
+        let by_actor = (last.counter > 0).then(|| (last.actor, CounterRanges::up_to(last.counter)));
         DotSet { by_actor: by_actor.into_iter().collect(), ..DotSet::EMPTY }
     }
 
@@ -69,8 +69,8 @@ impl DotSet {
     }
 
     /// The actors with their counters, ascending.
-    pub fn by_actor(&self) -> impl ExactSizeIterator<Item = (Actor, &Runs)> {
-        self.by_actor.iter().map(|(actor, runs)| (*actor, runs))
+    pub fn by_actor(&self) -> impl ExactSizeIterator<Item = (Actor, &CounterRanges)> {
+        self.by_actor.iter().map(|(actor, ranges)| (*actor, ranges))
     }
 
     /// How many retired actors this set covers completely.
@@ -102,25 +102,28 @@ impl DotSet {
     /// The named dots that sort no later than `last`. `closed` is dropped.
     pub fn named_up_to(&self, last: Dot) -> DotSet {
         let part =
-            self.by_actor().filter(|(actor, _)| *actor <= last.actor).map(|(actor, runs)| {
-                let end = if actor == last.actor { last.counter } else { runs.highest() };
-                (actor, runs.meet(&Runs::up_to(end)))
+            self.by_actor().filter(|(actor, _)| *actor <= last.actor).map(|(actor, ranges)| {
+                let end = if actor == last.actor { last.counter } else { ranges.highest() };
+                (actor, ranges.meet(&CounterRanges::up_to(end)))
             });
-        DotSet { by_actor: part.filter(|(_, runs)| !runs.is_empty()).collect(), ..DotSet::EMPTY }
+        DotSet {
+            by_actor: part.filter(|(_, ranges)| !ranges.is_empty()).collect(),
+            ..DotSet::EMPTY
+        }
     }
 
     fn find(&self, actor: Actor) -> Result<usize, usize> {
         self.by_actor.binary_search_by_key(&actor, |pair| pair.0)
     }
 
-    fn runs(&self, actor: Actor) -> Option<&Runs> {
+    fn ranges(&self, actor: Actor) -> Option<&CounterRanges> {
         self.find(actor).ok().map(|at| &self.by_actor[at].1)
     }
 
     #[inline]
-    fn runs_mut(&mut self, actor: Actor) -> &mut Runs {
+    fn ranges_mut(&mut self, actor: Actor) -> &mut CounterRanges {
         let at = self.find(actor).unwrap_or_else(|at| {
-            self.by_actor.insert(at, (actor, Runs::default()));
+            self.by_actor.insert(at, (actor, CounterRanges::default()));
             at
         });
         &mut self.by_actor[at].1
@@ -133,24 +136,24 @@ impl DotSet {
 
     /// Whether the set names `dot` explicitly. Unlike [`DotSet::contains`], this ignores `closed`.
     pub fn names(&self, dot: Dot) -> bool {
-        self.runs(dot.actor).is_some_and(|runs| runs.contains(dot.counter))
+        self.ranges(dot.actor).is_some_and(|ranges| ranges.contains(dot.counter))
     }
 
     /// The contiguous base of `actor`: the set names all counters up to it. 0 if it lacks the
     /// first.
     pub fn base(&self, actor: Actor) -> u64 {
-        self.runs(actor).map_or(0, Runs::base)
+        self.ranges(actor).map_or(0, CounterRanges::base)
     }
 
     /// The highest counter of `actor` that the set names, or 0.
     pub fn highest(&self, actor: Actor) -> u64 {
-        self.runs(actor).map_or(0, Runs::highest)
+        self.ranges(actor).map_or(0, CounterRanges::highest)
     }
 
     /// Adds one dot.
     pub fn insert(&mut self, dot: Dot) {
         if !self.covers_all_of(dot.actor) {
-            self.runs_mut(dot.actor).insert(dot.counter);
+            self.ranges_mut(dot.actor).insert(dot.counter);
         }
     }
 
@@ -163,9 +166,9 @@ impl DotSet {
             by_actor.retain(|(actor, _)| !self.covers_all_of(*actor));
             self.by_actor = by_actor;
         }
-        for (actor, runs) in other.by_actor() {
+        for (actor, ranges) in other.by_actor() {
             if !self.covers_all_of(actor) {
-                self.runs_mut(actor).union(runs);
+                self.ranges_mut(actor).union(ranges);
             }
         }
     }
@@ -176,10 +179,10 @@ impl DotSet {
         let mut both = DotSet::EMPTY;
         (both.closed, both.retired) = (less.closed, less.retired.clone());
         // The actors that `less` does not name are either absent from it, or closed in both sets.
-        both.by_actor.extend(less.by_actor().filter_map(|(actor, runs)| {
-            let theirs = match more.runs(actor) {
-                Some(theirs) => runs.meet(theirs),
-                None if more.covers_all_of(actor) => runs.clone(),
+        both.by_actor.extend(less.by_actor().filter_map(|(actor, ranges)| {
+            let theirs = match more.ranges(actor) {
+                Some(theirs) => ranges.meet(theirs),
+                None if more.covers_all_of(actor) => ranges.clone(),
                 None => return None,
             };
             (!theirs.is_empty()).then_some((actor, theirs))
@@ -189,24 +192,29 @@ impl DotSet {
 
     /// The dots that this set names and `other` does not name. `closed` is ignored in both.
     pub fn minus(&self, other: &DotSet) -> DotSet {
-        let left = self.by_actor().map(|(actor, runs)| {
-            let named = other.runs(actor).into_iter().flat_map(Runs::iter);
-            let left = named.fold(runs.clone(), |runs, (first, last)| {
-                let mut left = runs.meet(&Runs::up_to(first - 1));
-                left.union(&runs.above(last));
+        let left = self.by_actor().map(|(actor, ranges)| {
+            let named = other.ranges(actor).into_iter().flat_map(CounterRanges::iter);
+            let left = named.fold(ranges.clone(), |ranges, (first, last)| {
+                let mut left = ranges.meet(&CounterRanges::up_to(first - 1));
+                left.union(&ranges.above(last));
                 left
             });
             (actor, left)
         });
-        DotSet { by_actor: left.filter(|(_, runs)| !runs.is_empty()).collect(), ..DotSet::EMPTY }
+        DotSet {
+            by_actor: left.filter(|(_, ranges)| !ranges.is_empty()).collect(),
+            ..DotSet::EMPTY
+        }
     }
 
     /// The contiguous bases without the clouds: the part of a clock that a causally closed context
     /// may include.
     pub fn bases(&self) -> DotSet {
-        let bases = self.by_actor().filter(|(_, runs)| runs.base() > 0);
+        let bases = self.by_actor().filter(|(_, ranges)| ranges.base() > 0);
         DotSet {
-            by_actor: bases.map(|(actor, runs)| (actor, Runs::up_to(runs.base()))).collect(),
+            by_actor: bases
+                .map(|(actor, ranges)| (actor, CounterRanges::up_to(ranges.base())))
+                .collect(),
             closed: self.closed,
             retired: self.retired.clone(),
         }
@@ -215,11 +223,12 @@ impl DotSet {
     /// A subset that stays small however many gaps this set has. It agrees with the set about these
     /// dots, and about the contiguous bases, also after some of the dots have been added to both.
     pub fn around<I: Iterator<Item = Dot>>(&self, dots: impl Fn() -> I) -> DotSet {
-        let near = self.by_actor().map(|(actor, runs)| match runs.has_gap() {
-            true => {
-                (actor, runs.around(dots().filter(|dot| dot.actor == actor).map(|dot| dot.counter)))
-            }
-            false => (actor, runs.clone()),
+        let near = self.by_actor().map(|(actor, ranges)| match ranges.has_gap() {
+            true => (
+                actor,
+                ranges.around(dots().filter(|dot| dot.actor == actor).map(|dot| dot.counter)),
+            ),
+            false => (actor, ranges.clone()),
         });
         DotSet { by_actor: near.collect(), closed: self.closed, retired: self.retired.clone() }
     }
@@ -229,15 +238,15 @@ impl DotSet {
     /// this context covers.
     pub fn stripped_by(&self, clock: &DotSet) -> DotSet {
         let open = self.by_actor().filter(|(actor, _)| !clock.covers_all_of(*actor));
-        let left = open.map(|(actor, runs)| {
+        let left = open.map(|(actor, ranges)| {
             let left = if holds(Rule::Contiguous) {
-                runs.above(clock.base(actor))
+                ranges.above(clock.base(actor))
             } else {
-                runs.above(clock.highest(actor))
+                ranges.above(clock.highest(actor))
             };
             (actor, left)
         });
-        let by_actor = left.filter(|(_, runs)| !runs.is_empty()).collect();
+        let by_actor = left.filter(|(_, ranges)| !ranges.is_empty()).collect();
         // The clock has folded fewer actors, so the context must go on covering the others.
         if self.closed > clock.closed {
             DotSet { by_actor, closed: self.closed, retired: self.retired.clone() }
@@ -248,8 +257,8 @@ impl DotSet {
 
     /// Whether this set is a subset of `other`.
     pub fn is_within(&self, other: &DotSet) -> bool {
-        let within = |(actor, runs): (Actor, &Runs)| match other.runs(actor) {
-            Some(theirs) => runs.is_within(theirs),
+        let within = |(actor, ranges): (Actor, &CounterRanges)| match other.ranges(actor) {
+            Some(theirs) => ranges.is_within(theirs),
             None => other.covers_all_of(actor),
         };
         self.closed <= other.closed && self.by_actor().all(within)
@@ -258,14 +267,14 @@ impl DotSet {
     /// Whether the contiguous bases of `clock` cover this set.
     pub fn is_below(&self, clock: &DotSet) -> bool {
         self.closed <= clock.closed
-            && self.by_actor().all(|(actor, runs)| runs.highest() <= clock.base(actor))
+            && self.by_actor().all(|(actor, ranges)| ranges.highest() <= clock.base(actor))
     }
 
     /// Whether `other` has the dot at the start of a gap in this set. An actor's writes are sent in
     /// order, so a dot that a later one has overtaken is not in flight: it was missed.
     pub fn has_gap_in(&self, other: &DotSet) -> bool {
-        self.by_actor().any(|(actor, runs)| {
-            runs.base() < runs.highest() && other.contains(Dot::new(actor, runs.base() + 1))
+        self.by_actor().any(|(actor, ranges)| {
+            ranges.base() < ranges.highest() && other.contains(Dot::new(actor, ranges.base() + 1))
         })
     }
 
@@ -285,13 +294,13 @@ impl DotSet {
     /// | closed | varint | how many of the ring's retired actors are covered |
     /// | count | varint | how many actors follow |
     /// | per actor: ID | u64 | ascending |
-    /// | per actor: counters | [`Runs::encode`] | at least one run |
+    /// | per actor: counters | [`CounterRanges::encode`] | at least one range |
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.put_varint(u64::from(self.closed));
         out.put_varint(self.by_actor.len() as u64);
-        for (actor, runs) in self.by_actor() {
+        for (actor, ranges) in self.by_actor() {
             out.put_u64_le(actor.bits());
-            runs.encode(out);
+            ranges.encode(out);
         }
     }
 
@@ -300,25 +309,25 @@ impl DotSet {
     pub fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let closed = u32::try_from(reader.varint()?)
             .map_err(|_| Malformed("more closed actors than there can be"))?;
-        // An actor takes at least 11 bytes: its ID, the number of runs, and one run.
+        // An actor takes at least 11 bytes: its ID, the number of ranges, and one range.
         let count = reader.count(11)?;
-        let mut by_actor: Vec<(Actor, Runs)> = Vec::with_capacity(count);
+        let mut by_actor: Vec<(Actor, CounterRanges)> = Vec::with_capacity(count);
         for _ in 0..count {
             let actor = Actor::from_bits(reader.u64_le()?);
-            let runs = Runs::decode(reader)?;
-            if runs.is_empty() {
+            let ranges = CounterRanges::decode(reader)?;
+            if ranges.is_empty() {
                 return Err(Malformed("an actor without a counter"));
             }
             if by_actor.last().is_some_and(|(before, _)| *before >= actor) {
                 return Err(Malformed("actors out of order"));
             }
-            by_actor.push((actor, runs));
+            by_actor.push((actor, ranges));
         }
         Ok(DotSet::unresolved(by_actor, closed))
     }
 
     /// A decoded set. It must be resolved before it is asked about dots that it does not name.
-    pub(super) fn unresolved(by_actor: Vec<(Actor, Runs)>, closed: u32) -> Self {
+    pub(super) fn unresolved(by_actor: Vec<(Actor, CounterRanges)>, closed: u32) -> Self {
         DotSet { by_actor, closed, retired: RetiredActors::NONE }
     }
 }

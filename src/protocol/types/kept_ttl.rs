@@ -49,8 +49,8 @@ impl ShortDot {
 
     fn is_in(self, context: &DotSet) -> bool {
         let mut alike = context.by_actor().filter(|it| Self::hash_of_actor(it.0) == self.actor);
-        alike.any(|(_, runs)| {
-            runs.contains(runs.highest() & !u64::from(u32::MAX) | u64::from(self.counter))
+        alike.any(|(_, ranges)| {
+            ranges.contains(ranges.highest() & !u64::from(u32::MAX) | u64::from(self.counter))
         })
     }
 }

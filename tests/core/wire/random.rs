@@ -28,7 +28,7 @@ pub fn dot() -> impl Strategy<Value = Dot> {
         .prop_map(|(actor, counter)| Dot::new(Actor::from_bits(actor), counter))
 }
 
-/// Dots of few actors with gaps between them, so that runs of every shape come up.
+/// Dots of few actors with gaps between them, so that ranges of every shape come up.
 pub fn set() -> impl Strategy<Value = DotSet> {
     let near = (0..4u64, 1..40u64)
         .prop_map(|(actor, counter)| Dot::new(Actor::from_bits(actor << 60), counter));

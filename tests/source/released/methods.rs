@@ -2,7 +2,7 @@
 
 #![allow(dead_code, reason = "compiling is the test")]
 
-use ringdove::{fields, rules, storage, types};
+use ringdove::{causality, fields, rules, storage, types};
 
 fn subtotals() {
     let _ = storage::Store::void_runs;
@@ -13,4 +13,9 @@ fn subtotals() {
 fn byte_strings() {
     let _ = fields::Reader::run;
     let _ = <Vec<u8> as fields::WriteFields>::put_run;
+}
+
+fn counter_ranges() {
+    let _ = causality::Runs::insert_run;
+    let _ = causality::Runs::run_count;
 }

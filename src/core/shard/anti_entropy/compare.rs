@@ -319,7 +319,7 @@ impl AntiEntropy {
 fn lacks_writes(own: &DotSet, theirs: &DotSet) -> bool {
     theirs
         .by_actor()
-        .any(|(actor, runs)| !own.covers_all_of(actor) && own.base(actor) < runs.base())
+        .any(|(actor, ranges)| !own.covers_all_of(actor) && own.base(actor) < ranges.base())
 }
 
 /// For each partition, a hash of the clocks of its slots in one class. Partitions without any clock

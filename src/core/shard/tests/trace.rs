@@ -28,12 +28,12 @@ fn list(items: impl IntoIterator<Item = impl Display>) -> String {
 
 /// A set of dots as text, such as `{n1:1-3 n2:1}`.
 pub(super) fn set(set: &DotSet) -> String {
-    let actors = set.by_actor().map(|(actor, runs)| {
+    let actors = set.by_actor().map(|(actor, ranges)| {
         let name = dot(Dot::new(actor, 0)).trim_end_matches(":0").to_owned();
-        let runs = runs.iter().map(|(first, last)| {
+        let ranges = ranges.iter().map(|(first, last)| {
             if first == last { first.to_string() } else { format!("{first}-{last}") }
         });
-        format!("{name}:{}", runs.collect::<Vec<_>>().join(","))
+        format!("{name}:{}", ranges.collect::<Vec<_>>().join(","))
     });
     let closed = (set.closed() > 0).then(|| format!("closed={}", set.closed()));
     format!("{{{}}}", actors.chain(closed).collect::<Vec<_>>().join(" "))

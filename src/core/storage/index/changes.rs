@@ -265,5 +265,5 @@ fn hint_bytes(head: &HintHead) -> u64 {
 
 /// The approximate size of a record with this dot set.
 pub(super) fn set_bytes(set: &DotSet) -> u64 {
-    8 + set.by_actor().map(|(_, runs)| 8 + 2 * runs.run_count() as u64).sum::<u64>()
+    8 + set.by_actor().map(|(_, ranges)| 8 + 2 * ranges.range_count() as u64).sum::<u64>()
 }

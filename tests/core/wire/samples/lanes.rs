@@ -30,7 +30,7 @@ pub(super) fn relay_sample(kind: Kind) -> Sample {
 
 pub(super) fn lane_sample(kind: Kind) -> Sample {
     let clock = set(&[dot(1, 1), dot(1, 2), dot(2, 4)]);
-    // Two actors, one run each.
+    // Two actors, one range each.
     const CLOCK: usize = 2 + 11 + 11;
     match kind {
         Kind::Store => message_sample(

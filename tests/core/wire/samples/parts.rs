@@ -54,7 +54,7 @@ pub(super) fn entry() -> Entry<Option<Value>> {
 
 pub(super) const VALUE: usize = 1 + 16 + 8 + 7 + (2 + 11) + 4;
 pub(super) const KEY: usize = 1 + 8;
-/// A set of one actor with one run of counters.
+/// A set of one actor with one range of counters.
 pub(super) const SET: usize = 2 + 8 + 3;
 pub(super) const DELTA: usize = SET + (1 + 16) + (1 + 16 + VALUE);
 pub(super) const ENTRY: usize = SET + 1 + (16 + 1) + (16 + 1 + VALUE);

@@ -444,8 +444,8 @@ pub(super) fn needed(level: Level, replica_set: usize) -> usize {
 
 pub(super) fn dots(set: &DotSet) -> Dots {
     let mut all = BTreeSet::new();
-    for (actor, runs) in set.by_actor() {
-        for (first, last) in runs.iter() {
+    for (actor, ranges) in set.by_actor() {
+        for (first, last) in ranges.iter() {
             all.extend((first..=last).map(|n| (actor.bits(), n)));
         }
     }
