@@ -70,8 +70,9 @@ macro_rules! released_names {
         pub use self::{
             BackupSummary as BackedUp, CheckReport as Checked, CompactionProgress as Compacted,
             FoundKey as Found, IndexedKey as Indexed, LiveRecord as Live, MetaFiles as Notes,
-            NonceChoice as Life, PreviousRun as Written, ReadTicket as Ticket, RestoreFile as Page,
-            RestoreFileError as PageError, RunEnd as LifeEnd, SalvageReport as Salvaged,
+            NonceChoice as Life, PreviousProcess as PreviousRun, PreviousProcess as Written,
+            ProcessEnd as LifeEnd, ProcessEnd as RunEnd, ReadTicket as Ticket, RestoreFile as Page,
+            RestoreFileError as PageError, SalvageReport as Salvaged,
             SegmentJobResult as SegmentMade, UnmovableValue as CannotMove, ValuePointer as Place,
             VictimSegments as Going,
         };

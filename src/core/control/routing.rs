@@ -216,8 +216,8 @@ impl Control {
         self.foreign_nodes.log_loopback(&mut self.core);
         match &self.core.phase {
             Phase::New => {
-                // Members order a node's runs by its boot counter, so a value must never be used
-                // twice.
+                // Members order a node's processes by its boot counter, so a value must never be
+                // used twice.
                 self.core.me.state.boot += 1;
                 self.core.persist(true);
                 self.core.phase = Phase::Booting;

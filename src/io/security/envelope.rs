@@ -7,16 +7,17 @@
 //! | … | ciphertext (AES-256-GCM-SIV) |
 //! | 16 | tag |
 //!
-//! The plaintext is the kind (1 byte), the sender's run ID (8), the sender's counter (8), the
-//! receiver's run ID (8) and the datagram.
+//! The plaintext is the kind (1 byte), the sender's process nonce (8), the sender's counter (8),
+//! the receiver's process nonce (8) and the datagram.
 //!
-//! A *run ID* is a random number that a process draws when it starts. A datagram is accepted if it
-//! names the run ID of the receiving process, and if its counter is new for the sender's run ID. So
-//! a recorded datagram cannot be replayed, even after a restart, and neither a clock nor a disk is
-//! needed. A sender learns the run ID behind an address in this way:
+//! A *process nonce* is a random number that a process draws when it starts. A datagram is accepted
+//! if it names the process nonce of the receiving process, and if its counter is new for the
+//! sender's process nonce. So a recorded datagram cannot be replayed, even after a restart, and
+//! neither a clock nor a disk is needed. A sender learns the process nonce behind an address in
+//! this way:
 //!
 //! ```text
-//! a ── datagram for an unknown run ID ──▶ b     has no effect
+//! a ── datagram for an unknown nonce ───▶ b     has no effect
 //! a ◀─ introduction: "I am R" ─────────── b     echoes the counter of that datagram
 //! a ── the same datagram, for R ────────▶ b     is accepted
 //! ```
@@ -52,9 +53,9 @@ const PEERS_MAX: usize = 4096;
 pub struct Envelope {
     keys: Vec<GossipKey>,
     plain: bool,
-    run_id: u64,
+    process_nonce: u64,
     count: u64,
-    /// The replay window of each sender's run ID. Only a member can add one, by restarting.
+    /// The replay window of each sender's process nonce. Only a member can add one, by restarting.
     replay_windows: HashMap<u64, ReplayWindow>,
     peers: HashMap<SocketAddr, Peer>,
 }
@@ -67,15 +68,15 @@ struct GossipKey {
 /// What is known about the node at an address.
 #[derive(Default)]
 struct Peer {
-    run_id: Option<u64>,
+    process_nonce: Option<u64>,
     /// The counter of the last datagram that was sent to the node.
     last: u64,
-    /// The last datagram, if it named no run ID. No process can have accepted it in that form, so
-    /// it is sent again after the introduction.
+    /// The last datagram, if it named no process nonce. No process can have accepted it in that
+    /// form, so it is sent again after the introduction.
     unconfirmed: Option<Vec<u8>>,
 }
 
-/// The counter values that have been received from one run ID.
+/// The counter values that have been received from one process nonce.
 #[derive(Debug, Default, Clone, Copy)]
 struct ReplayWindow {
     highest: u64,
@@ -99,7 +100,7 @@ pub enum Opened {
 /// The encrypted part of a packet, in the clear.
 struct Plaintext<'a> {
     kind: u8,
-    run_id: u64,
+    process_nonce: u64,
     count: u64,
     to: u64,
     body: &'a [u8],
@@ -135,7 +136,7 @@ impl GossipKey {
         random::fill(&mut nonce);
         let mut sealed = Vec::with_capacity(plaintext.body.len() + 64);
         sealed.push(plaintext.kind);
-        for number in [plaintext.run_id, plaintext.count, plaintext.to] {
+        for number in [plaintext.process_nonce, plaintext.count, plaintext.to] {
             sealed.extend_from_slice(&number.to_be_bytes());
         }
         sealed.extend_from_slice(plaintext.body);
@@ -154,7 +155,7 @@ impl GossipKey {
             |at: usize| u64::from_be_bytes(numbers[at..at + 8].try_into().expect("8 bytes"));
         Some(Plaintext {
             kind: numbers[0],
-            run_id: number(1),
+            process_nonce: number(1),
             count: number(9),
             to: number(17),
             body,
@@ -163,14 +164,14 @@ impl GossipKey {
 }
 
 impl Envelope {
-    /// The envelope of a process that is starting. It draws a new run ID.
+    /// The envelope of a process that is starting. It draws a new process nonce.
     pub fn new(secrets: Option<&Secrets>) -> Self {
-        let mut run_id = [0; 8];
-        random::fill(&mut run_id);
+        let mut process_nonce = [0; 8];
+        random::fill(&mut process_nonce);
         let mut envelope = Envelope {
             keys: Vec::new(),
             plain: false,
-            run_id: u64::from_be_bytes(run_id),
+            process_nonce: u64::from_be_bytes(process_nonce),
             count: 0,
             replay_windows: HashMap::new(),
             peers: HashMap::new(),
@@ -197,17 +198,18 @@ impl Envelope {
         self.count += 1;
         let peer = self.peers.entry(to).or_default();
         peer.last = self.count;
-        let run_id = peer.run_id;
-        peer.unconfirmed = run_id.is_none().then(|| datagram.clone());
-        let mut packets = self.packets(PAYLOAD, run_id.unwrap_or(0), &datagram);
+        let process_nonce = peer.process_nonce;
+        peer.unconfirmed = process_nonce.is_none().then(|| datagram.clone());
+        let mut packets = self.packets(PAYLOAD, process_nonce.unwrap_or(0), &datagram);
         // A node that has never introduced itself may have no secret yet, so it also gets a
         // plaintext copy while those are allowed.
-        packets.extend((self.plain && run_id.is_none()).then_some(datagram));
+        packets.extend((self.plain && process_nonce.is_none()).then_some(datagram));
         packets
     }
 
     fn packets(&self, kind: u8, to: u64, body: &[u8]) -> Vec<Vec<u8>> {
-        let plaintext = Plaintext { kind, run_id: self.run_id, count: self.count, to, body };
+        let plaintext =
+            Plaintext { kind, process_nonce: self.process_nonce, count: self.count, to, body };
         self.keys.iter().map(|key| key.seal(&plaintext)).collect()
     }
 
@@ -230,9 +232,10 @@ impl Envelope {
         let Some(plaintext) = self.keys[at].open(head, nonce, &mut sealed) else {
             return Opened::Nothing;
         };
-        // The sender does not know this run ID, or the packet is a replay from before a restart.
-        // Only payloads are answered, so that two nodes cannot exchange introductions for ever.
-        if plaintext.to != self.run_id {
+        // The sender does not know this process nonce, or the packet is a replay from before a
+        // restart. Only payloads are answered, so that two nodes cannot exchange introductions for
+        // ever.
+        if plaintext.to != self.process_nonce {
             return if plaintext.kind == PAYLOAD {
                 self.introduce(at, from, &plaintext)
             } else {
@@ -241,7 +244,7 @@ impl Envelope {
         }
         if !self
             .replay_windows
-            .entry(plaintext.run_id)
+            .entry(plaintext.process_nonce)
             .or_default()
             .check_and_record(plaintext.count)
         {
@@ -249,14 +252,14 @@ impl Envelope {
         }
         match plaintext.kind {
             PAYLOAD => Opened::Datagram(plaintext.body.to_vec()),
-            _ => self.on_introduction(plaintext.run_id, plaintext.body),
+            _ => self.on_introduction(plaintext.process_nonce, plaintext.body),
         }
     }
 
     /// Accepts a datagram without an envelope only while plaintext is allowed, and never from a
     /// node that is known to have a secret.
     fn open_plain(&self, from: SocketAddr, packet: &[u8]) -> Opened {
-        let has_secret = self.peers.get(&from).is_some_and(|peer| peer.run_id.is_some());
+        let has_secret = self.peers.get(&from).is_some_and(|peer| peer.process_nonce.is_some());
         if self.plain && !has_secret {
             Opened::Datagram(packet.to_vec())
         } else if packet.starts_with(MAGIC) {
@@ -269,28 +272,33 @@ impl Envelope {
     /// Classifies a packet under an unknown secret. From a known peer it is no sign of a wrong
     /// secret, because a node sends each datagram under all of its secrets.
     fn foreign(&self, from: SocketAddr) -> Opened {
-        let is_known = self.peers.get(&from).is_some_and(|peer| peer.run_id.is_some());
+        let is_known = self.peers.get(&from).is_some_and(|peer| peer.process_nonce.is_some());
         if is_known { Opened::Nothing } else { Opened::Foreign }
     }
 
-    /// Tells the sender of a datagram this process's run ID.
+    /// Tells the sender of a datagram this process's process nonce.
     fn introduce(&mut self, key: usize, from: SocketAddr, about: &Plaintext<'_>) -> Opened {
         self.count += 1;
         let body = about.count.to_be_bytes();
-        let (run_id, count) = (self.run_id, self.count);
-        let plaintext =
-            Plaintext { kind: INTRODUCTION, run_id, count, to: about.run_id, body: &body };
+        let (process_nonce, count) = (self.process_nonce, self.count);
+        let plaintext = Plaintext {
+            kind: INTRODUCTION,
+            process_nonce,
+            count,
+            to: about.process_nonce,
+            body: &body,
+        };
         Opened::Send(from, vec![self.keys[key].seal(&plaintext)])
     }
 
     /// Handles an introduction, which answers this process's datagram with the counter `count`.
-    fn on_introduction(&mut self, run_id: u64, count: &[u8]) -> Opened {
+    fn on_introduction(&mut self, process_nonce: u64, count: &[u8]) -> Opened {
         let Ok(count) = count.try_into().map(u64::from_be_bytes) else { return Opened::Nothing };
         // The source address of a packet is not authenticated, but the echoed counter is.
         let Some((&to, peer)) = self.peers.iter_mut().find(|(_, peer)| peer.last == count) else {
             return Opened::Nothing;
         };
-        peer.run_id = Some(run_id);
+        peer.process_nonce = Some(process_nonce);
         match peer.unconfirmed.take() {
             Some(datagram) => Opened::Send(to, self.seal(to, datagram)),
             None => Opened::Nothing,

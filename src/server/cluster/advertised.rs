@@ -57,8 +57,8 @@ impl Listener {
         found.iter().copied().min_by_key(order)
     }
 
-    /// The address with which a node starts. `previous` is the one of its last run. Blocks while
-    /// `name` is looked up.
+    /// The address with which a node starts. `previous` is the one of its previous process. Blocks
+    /// while `name` is looked up.
     pub(in crate::server) fn first_address(
         self,
         config: &NodeConfig,
@@ -68,7 +68,7 @@ impl Listener {
         let given = canonical(config.advertise.unwrap_or(self.0));
         let found = name.and_then(|name| rt::block_on(resolve(name)).ok()).unwrap_or_default();
         let addr = self.best(&found, previous).filter(|_| found.contains(&given)).unwrap_or(given);
-        // Debian's entry for the machine's own name may have come back since the last run.
+        // Debian's entry for the machine's own name may have come back since the last start.
         let is_machine_name = name.is_some_and(|name| !name.starts_with("localhost"));
         let is_better = |previous: &SocketAddr| {
             is_machine_name
@@ -205,7 +205,11 @@ mod tests {
         let [only_v4, both] = ["0.0.0.0", "::"].map(addr).map(Listener);
         assert_eq!(only_v4.best(&[v6, loopback, v4], Some(v6)), Some(v4));
         assert_eq!(both.best(&[v6, v4], None), Some(v4));
-        assert_eq!(both.best(&[v4, v6], Some(addr("2001:db8::2"))), Some(v6), "as in its last run");
+        assert_eq!(
+            both.best(&[v4, v6], Some(addr("2001:db8::2"))),
+            Some(v6),
+            "as at its last start"
+        );
         assert_eq!(both.best(&[link_local, loopback, v6], None), Some(v6));
         let found = [loopback, v6, v4];
         assert_eq!([v4, v6].map(|it| both.alternative(it, &found)), [v6, v4]);

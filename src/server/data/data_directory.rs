@@ -24,8 +24,8 @@ use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
 use ringdove_core::control::ControlState;
 use ringdove_core::storage::{
-    Batch, LogEnd, MANIFEST, MetaFiles, NonceChoice, RealDisk, RestoreFile, RestoreFileError,
-    RunEnd, note_end,
+    Batch, LogEnd, MANIFEST, MetaFiles, NonceChoice, ProcessEnd, RealDisk, RestoreFile,
+    RestoreFileError, note_end,
 };
 use ringdove_protocol::ring::NodeId;
 
@@ -305,9 +305,9 @@ impl DataDirectory {
     }
 
     /// How the previous process left the directory.
-    fn last_end(&self, ends: &[LogEnd]) -> RunEnd {
+    fn last_end(&self, ends: &[LogEnd]) -> ProcessEnd {
         let ends = ends.iter().map(|end| end.batch.0).collect();
-        RunEnd { actor_nonce: self.note.actor_nonce, control: self.found, ends }
+        ProcessEnd { actor_nonce: self.note.actor_nonce, control: self.found, ends }
     }
 
     /// Chooses and saves the actor nonce. The previous process's nonce is kept if the
@@ -337,8 +337,8 @@ impl DataDirectory {
             }
             NonceChoice::Drawn(_) => log::info!("a new actor ID is drawn"),
         }
-        // Remember how the previous run ended, so that a stale restore-detection file from that run
-        // is not mistaken for evidence of a loss.
+        // Remember how the previous process ended, so that a stale restore-detection file from that
+        // process is not mistaken for evidence of a loss.
         if self.note.starts > 0 && choice.actor_nonce() != self.note.actor_nonce {
             let end = self.last_end(ends);
             note_end(&mut self.note.ended, end);

@@ -6,7 +6,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use ringdove_core::storage::{Batch, RunEnd};
+use ringdove_core::storage::{Batch, ProcessEnd};
 use ringdove_protocol::pack::{pack, unpack};
 use ringdove_protocol::ring::PROTOCOL_UNSWITCHED;
 use ringdove_protocol::wire::PROTOCOL_MAX;
@@ -46,10 +46,10 @@ pub(in crate::server) struct NodeNote {
     /// before restore detection.
     #[serde(default)]
     pub(in crate::server) directory: [u64; 2],
-    /// How the runs under earlier actor IDs ended. A restore-detection file that names one of them
-    /// is only stale, and shows no loss.
+    /// How the processes under earlier actor IDs ended. A restore-detection file that names one of
+    /// them is only stale, and shows no loss.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::server) ended: Vec<RunEnd>,
+    pub(in crate::server) ended: Vec<ProcessEnd>,
     /// The node ID under which the last process started. Zeros in directories of earlier releases.
     #[serde(default)]
     pub(in crate::server) used_by: [u64; 2],

@@ -47,7 +47,7 @@ fn bind(addr: SocketAddr, kind: SocketType) -> rustix::io::Result<OwnedFd> {
     if addr.is_ipv6() {
         sockopt::set_ipv6_v6only(&socket, false)?;
     }
-    // A restart must not wait for the connections of the last run to time out.
+    // A restart must not wait for the connections of the previous process to time out.
     sockopt::set_socket_reuseaddr(&socket, kind == SocketType::STREAM)?;
     net::bind(&socket, &addr)?;
     Ok(socket)

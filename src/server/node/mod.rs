@@ -55,7 +55,7 @@ pub(crate) use own_status::OwnStatus;
 use peers::Peers;
 use salvage::report_kept;
 use startup::{Startup, log_ends};
-use threads::{Run, ThreadGuard, spawn_drivers};
+use threads::{DriverStart, ThreadGuard, spawn_drivers};
 
 /// How long requests in flight have to finish once the node is told to stop.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -233,8 +233,9 @@ impl Node {
             stall.into_iter().for_each(|cause| mailbox.stalled(cause));
         })?;
         let default_timeout = options.default_timeout;
-        let run = Run { actor_nonce, restore_file, is_return: was_member, default_timeout };
-        let drivers = spawn_drivers(&context, run, &config, prepared, &failing)?;
+        let start =
+            DriverStart { actor_nonce, restore_file, is_return: was_member, default_timeout };
+        let drivers = spawn_drivers(&context, start, &config, prepared, &failing)?;
         let control_loop = ControlLoop {
             control,
             inbox: control_inbox,

@@ -40,8 +40,8 @@ impl Drop for ThreadGuard {
     }
 }
 
-/// What the drivers must know about this run of the node.
-pub(super) struct Run {
+/// What the drivers must know about this start of the node.
+pub(super) struct DriverStart {
     pub(super) actor_nonce: u64,
     pub(super) restore_file: Option<RestoreFile>,
     /// Whether the node was a member before, so that other members have coordinated its keys meanwhile.
@@ -52,7 +52,7 @@ pub(super) struct Run {
 /// Starts the drivers' threads.
 pub(super) fn spawn_drivers(
     context: &Arc<NodeContext>,
-    Run { actor_nonce, restore_file, is_return, default_timeout }: Run,
+    DriverStart { actor_nonce, restore_file, is_return, default_timeout }: DriverStart,
     config: &NodeConfig,
     prepared: Vec<PreparedDriver>,
     failing: &async_channel::Sender<String>,

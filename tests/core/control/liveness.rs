@@ -642,7 +642,7 @@ fn a_copy_that_reaches_the_same_boot_counter_is_told() {
 }
 
 /// Trap 9. A running node that others believe to have stopped reports that, and is back after a
-/// restart. A run that has ended never comes back, whatever is said about it or by it.
+/// restart. A process that has ended never comes back, whatever is said about it or by it.
 #[test]
 fn a_node_that_is_said_to_have_stopped_is_back_after_a_restart() {
     let mut net = Net::members(21, 5, 5);

@@ -125,10 +125,10 @@ mod storage {
         Compacted, Counters, Damage, DirectoryError, Disk, DiskCall, DiskRead, Examine, Expiry,
         Extract, Fault, FileName, Found, Going, HintHead, HintId, Indexed, Life, LifeEnd, Live,
         LogEnd, MakeHandle, Manifest, MemoryDisk, MemoryMake, MemorySync, Notes, Opened, Options,
-        Origin, Page, PageError, Place, Position, ReadResult, RealDisk, RealMake, RealSync,
-        RestoreFile, Salvaged, SegmentJob, SegmentMade, Store, StoreError, SyncHandle, SyncJob,
-        Ticket, Wanted, Witness, Written, check, check_log, dump, free_bytes, is_foreign,
-        key_file_bytes, lacks_room, note_end, require_empty, restore, salvage,
+        Origin, Page, PageError, Place, Position, PreviousRun, ReadResult, RealDisk, RealMake,
+        RealSync, RestoreFile, RunEnd, Salvaged, SegmentJob, SegmentMade, Store, StoreError,
+        SyncHandle, SyncJob, Ticket, Wanted, Witness, Written, check, check_log, dump, free_bytes,
+        is_foreign, key_file_bytes, lacks_room, note_end, require_empty, restore, salvage,
     };
 }
 

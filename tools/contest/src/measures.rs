@@ -129,10 +129,10 @@ pub fn change(network: &mut Network) -> Vec<Elapsed> {
     network.kill(changed);
     let mut reach = Spread::new(network, &[(count - 1).div_ceil(2), count - 1]);
     network.start(changed);
-    let run_id = network.run_ids[changed];
+    let start = network.starts[changed];
     network.watch(TIMEOUT, |now, place, node| {
         if place != changed {
-            reach.note(now, place, node.look(changed).1 >= run_id);
+            reach.note(now, place, node.look(changed).1 >= start);
         }
         reach.over()
     });
@@ -269,9 +269,9 @@ pub fn pause(count: usize, seed: u64, seconds: f64) -> (usize, Elapsed) {
 /// Whether every node considers every node alive and knows of its latest start.
 fn one_view(network: &Network) -> bool {
     network.nodes.iter().flatten().all(|node| {
-        network.run_ids.iter().enumerate().all(|(of, latest)| {
-            let (seen, run_id) = node.look(of);
-            seen == Seen::Alive && run_id >= *latest
+        network.starts.iter().enumerate().all(|(of, latest)| {
+            let (seen, start) = node.look(of);
+            seen == Seen::Alive && start >= *latest
         })
     })
 }

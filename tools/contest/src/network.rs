@@ -19,7 +19,7 @@ const DELAY: Duration = Duration::from_millis(1);
 pub struct Network {
     pub now: Duration,
     pub nodes: Vec<Option<Node>>,
-    pub run_ids: Vec<u64>,
+    pub starts: Vec<u64>,
     /// The fraction of all datagrams that is lost.
     pub loss: f64,
     /// Nodes below this index and the others cannot reach each other.
@@ -38,7 +38,7 @@ struct Entry {
     at: Duration,
     order: u64,
     node: usize,
-    run_id: u64,
+    start: u64,
     what: Option<(usize, Vec<u8>)>,
 }
 
@@ -68,7 +68,7 @@ impl Network {
         let mut network = Network {
             now: Duration::ZERO,
             nodes: (0..count).map(|_| None).collect(),
-            run_ids: vec![0; count],
+            starts: vec![0; count],
             loss: 0.0,
             split: None,
             sent: vec![0; count],
@@ -101,9 +101,9 @@ impl Network {
 
     /// Starts a node, for the first time or again.
     pub fn start(&mut self, place: usize) {
-        self.run_ids[place] += 1;
+        self.starts[place] += 1;
         let seed = self.random.random();
-        let node = Node::start(place, self.count(), self.run_ids[place], seed, self.now);
+        let node = Node::start(place, self.count(), self.starts[place], seed, self.now);
         self.nodes[place] = Some(node);
         self.settle(place);
     }
@@ -115,8 +115,8 @@ impl Network {
 
     fn put(&mut self, at: Duration, node: usize, what: Option<(usize, Vec<u8>)>) {
         self.order += 1;
-        let (order, run_id) = (self.order, self.run_ids[node]);
-        self.queue.push(Reverse(Entry { at, order, node, run_id, what }));
+        let (order, start) = (self.order, self.starts[node]);
+        self.queue.push(Reverse(Entry { at, order, node, start, what }));
     }
 
     fn settle(&mut self, place: usize) {
@@ -187,7 +187,7 @@ impl Network {
             self.queue.push(Reverse(Entry { at, ..entry }));
             return false;
         }
-        let ends = entry.run_id != self.run_ids[place];
+        let ends = entry.start != self.starts[place];
         let Some(node) = &mut self.nodes[place] else { return false };
         match entry.what {
             Some((from, datagram)) => node.deliver(self.now, from, datagram),

@@ -30,7 +30,7 @@ pub struct Node {
     out: Vec<(usize, Vec<u8>)>,
     born: Duration,
     me: usize,
-    run_id: u64,
+    start: u64,
 }
 
 /// Where a node listens.
@@ -92,9 +92,9 @@ impl Node {
         }
     }
 
-    /// Starts node `place` of `count`. `run_id` counts its starts from 1. The node knows all other
+    /// Starts node `place` of `count`. `start` counts its starts from 1. The node knows all other
     /// nodes and their addresses.
-    pub fn start(place: usize, count: usize, run_id: u64, seed: u64, now: Duration) -> Self {
+    pub fn start(place: usize, count: usize, start: u64, seed: u64, now: Duration) -> Self {
         let config = ControlConfig {
             name: format!("node-{place:04}"),
             advertise: addr(place),
@@ -106,9 +106,9 @@ impl Node {
             shards: 2,
         };
         let mut state = ControlState::new(&mut ChaCha8Rng::seed_from_u64(seed));
-        (state.id, state.boot, state.ring) = (id(place), run_id - 1, Some(ring(count)));
+        (state.id, state.boot, state.ring) = (id(place), start - 1, Some(ring(count)));
         let control = Control::new(config, state, seed).expect("a fine configuration");
-        let mut node = Node { control, out: Vec::new(), born: now, me: place, run_id };
+        let mut node = Node { control, out: Vec::new(), born: now, me: place, start };
         node.step(now, Event::Tick);
         node.step(now, Event::LogPosition(vec![1_000_000, 1_000_000]));
         node
@@ -134,10 +134,10 @@ impl Node {
         std::mem::take(&mut self.out)
     }
 
-    /// The node's opinion of a node, and the latest `run_id` that it knows of it, or 0.
+    /// The node's opinion of a node, and the latest `start` that it knows of it, or 0.
     pub fn look(&self, other: usize) -> (Seen, u64) {
         if other == self.me {
-            return (Seen::Alive, self.run_id);
+            return (Seen::Alive, self.start);
         }
         match self.control.claim(MemberNumber(other as u16 + 1)) {
             // No message from that node has arrived since this start.

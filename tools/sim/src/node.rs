@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use ringdove_core::shard::{HybridClock, Now, Shard, ShardConfig};
 use ringdove_core::storage::{
-    LogEnd, MemoryDisk, NonceChoice, Options, PreviousRun, ReadResult, Store, StoreError, SyncJob,
-    ValuePointer,
+    LogEnd, MemoryDisk, NonceChoice, Options, PreviousProcess, ReadResult, Store, StoreError,
+    SyncJob, ValuePointer,
 };
 use ringdove_protocol::causality::{Actor, Value};
 use ringdove_protocol::key::Key;
@@ -66,9 +66,9 @@ pub(crate) struct Node {
     /// The random part of the node's last actor ID, as stored in its directory.
     pub(crate) last_actor_nonce: Option<u64>,
     /// The restore-detection file of the last process, as long as there is power.
-    pub(crate) restore_file: Option<PreviousRun>,
-    /// Whether the disks were rolled back since the last run, and only the restore-detection file
-    /// shows it.
+    pub(crate) restore_file: Option<PreviousProcess>,
+    /// Whether the disks were rolled back since the last process, and only the restore-detection
+    /// file shows it.
     pub(crate) restore_file_knows: bool,
     /// The member that the disks belong to, if they are a copy of one that the node was before.
     pub(crate) former_identity: Option<MemberNumber>,
@@ -121,7 +121,7 @@ pub(crate) struct Original {
     /// The machine's disks.
     pub(crate) copy: Copy,
     /// The machine's restore-detection file, until its power fails.
-    pub(crate) restore_file: Option<PreviousRun>,
+    pub(crate) restore_file: Option<PreviousProcess>,
 }
 
 /// A running node.
@@ -221,12 +221,12 @@ impl Node {
 
     /// What the restore-detection file says of the running process. In this driver frames leave
     /// before the append, so the file is invalid in between.
-    fn written(&self) -> Option<PreviousRun> {
+    fn written(&self) -> Option<PreviousProcess> {
         let process = self.process.as_ref()?;
         let stores = || process.shards.iter().map(|running| running.shard.store());
         let whole = stores().all(|store| !store.unwritten() && store.poisoned().is_none());
         let ends = stores().map(Store::end).collect();
-        whole.then(|| PreviousRun { actor_nonce: process.actor.nonce(), ends })
+        whole.then(|| PreviousProcess { actor_nonce: process.actor.nonce(), ends })
     }
 
     /// Kills the node's process, and returns whether there was one.

@@ -122,12 +122,12 @@ impl Core {
     pub(super) fn new(config: ControlConfig, state: ControlState, seed: u64) -> Self {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let founded = state.vote.as_ref().map_or((0, 0), |vote| (vote.hash(), vote.ring().hash()));
-        let run_id = random.random();
-        let register = Register::new(state.id, run_id, state.kept());
+        let process_nonce = random.random();
+        let register = Register::new(state.id, process_nonce, state.kept());
         let seeds = Seeds::new(&config.seeds);
         Core {
             me: LocalNode {
-                run_id,
+                process_nonce,
                 seeds,
                 config,
                 committed: state.protocol,

@@ -178,7 +178,7 @@ impl Core {
         self.me.state.share = Secret(self.random.random());
         // The new ID has not voted. The old vote belongs to the old ID, which is never used again.
         self.me.state.vote = None;
-        self.register = Register::new(self.me.state.id, self.me.run_id, Kept::default());
+        self.register = Register::new(self.me.state.id, self.me.process_nonce, Kept::default());
         let sentence = format!(
             "the founder set changed after node ID {old} voted; continuing with node ID {}",
             self.me.state.id

@@ -115,7 +115,7 @@ impl Core {
         let voice = LocalMember {
             id: self.me.state.id,
             boot: self.me.state.boot,
-            run_id: self.me.run_id,
+            process_nonce: self.me.process_nonce,
             name: self.me.config.name.clone(),
             addr: self.me.config.advertise,
             shards: self.me.config.shards,

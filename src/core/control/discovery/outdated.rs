@@ -27,7 +27,7 @@ struct Refused {
     name: String,
     addr: SocketAddr,
     /// The random ID of the node's process.
-    run_id: u64,
+    process_nonce: u64,
     last_seen: Now,
 }
 
@@ -42,17 +42,19 @@ impl Outdated {
     pub(in crate::control) fn refuses(&mut self, core: &mut Core, datagram: &Datagram) -> bool {
         let (needed, now) = (core.protocol(), core.me.now);
         self.nodes.retain(|_, node| now <= node.last_seen + REPORT_TIME);
-        let (id, run_id, speaks) = match datagram {
+        let (id, process_nonce, speaks) = match datagram {
             Datagram::Hello(hello) if is_of_another_cluster(core, hello) => return false,
-            Datagram::Hello(hello) => (hello.card.id, hello.run_id, hello.protocols.speaks),
+            Datagram::Hello(hello) => (hello.card.id, hello.process_nonce, hello.protocols.speaks),
             Datagram::Probe(beat) | Datagram::Ack(beat) => {
-                (beat.head.from, beat.head.run_id, beat.protocols.speaks)
+                (beat.head.from, beat.head.process_nonce, beat.protocols.speaks)
             }
             // Other datagrams carry no protocol, so they are recognised by the process that sent
             // them.
             other => {
-                let known = |from| self.nodes.get(from).map(|node| node.run_id);
-                return other.head().is_some_and(|head| known(&head.from) == Some(head.run_id));
+                let known = |from| self.nodes.get(from).map(|node| node.process_nonce);
+                return other
+                    .head()
+                    .is_some_and(|head| known(&head.from) == Some(head.process_nonce));
             }
         };
         // The common case needs no look-up of the sender.
@@ -65,7 +67,7 @@ impl Outdated {
             self.nodes.retain(|other, node| *other != id && node.addr != addr);
             return false;
         }
-        let (node, is_new) = (Refused { name, addr, run_id, last_seen: now }, !self.has(id));
+        let (node, is_new) = (Refused { name, addr, process_nonce, last_seen: now }, !self.has(id));
         if is_new && self.nodes.len() >= MAX_NODES {
             return true;
         }

@@ -277,7 +277,9 @@ impl Contacts {
     /// Whether the sender of a hello also answers at the address that it advertises.
     pub fn is_at_own_address(&self, hello: &Hello, now: Now) -> bool {
         let there = self.at(hello.card.addr, validity_cutoff(now));
-        there.is_some_and(|there| there.card.id == hello.card.id && there.run_id == hello.run_id)
+        there.is_some_and(|there| {
+            there.card.id == hello.card.id && there.process_nonce == hello.process_nonce
+        })
     }
 
     /// Whether a node has answered for so long that it and this node have tried each other's

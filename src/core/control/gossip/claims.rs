@@ -314,10 +314,10 @@ mod tests {
         fn restarts_and_refutations_win(a in claim(), b in claim()) {
             prop_assert!(a < Claim::alive(a.boot + 1, 0), "a restart beats whatever was said before");
             if a.state != MemberState::Left {
-                prop_assert!(a < Claim::alive(a.boot, a.incarnation + 1), "the same run refutes");
+                prop_assert!(a < Claim::alive(a.boot, a.incarnation + 1), "the same process refutes");
             }
             if a.state == MemberState::Left && b.state != MemberState::Left && b.boot == a.boot {
-                prop_assert!(b < a, "a run that has left stays left");
+                prop_assert!(b < a, "a process that has left stays left");
             }
         }
     }

@@ -202,7 +202,7 @@ impl Membership {
         (self.detector.witnesses, self.detector.outdated_witnesses) = (witnesses, WITNESSES);
     }
 
-    /// Probes the witnesses, which know most about this node's earlier runs, and a few other
+    /// Probes the witnesses, which know most about this node's earlier processes, and a few other
     /// members. The fingerprints in their acks differ from this node's, which starts a
     /// reconciliation.
     pub(super) fn probe_at_start(&mut self, now: Now, effects: &mut Vec<Effect>) {
@@ -417,8 +417,8 @@ impl Membership {
         beat: &Heartbeat,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Ignored> {
-        if let Some(LatestProbe { run_id, seq }) = beat.latest_probe {
-            if run_id != self.local.run_id || seq <= self.detector.seq {
+        if let Some(LatestProbe { process_nonce, seq }) = beat.latest_probe {
+            if process_nonce != self.local.process_nonce || seq <= self.detector.seq {
                 return Err(Ignored::Stale);
             }
             // Other members may remember still later probes.

@@ -29,7 +29,7 @@ use crate::control::event::Effect;
 pub(in crate::control) struct LocalMember {
     pub id: NodeId,
     pub boot: u64,
-    pub run_id: u64,
+    pub process_nonce: u64,
     pub name: String,
     pub addr: SocketAddr,
     pub shards: u16,
@@ -118,7 +118,7 @@ impl Membership {
             from: self.local.id,
             to,
             boot: self.local.boot,
-            run_id: self.local.run_id,
+            process_nonce: self.local.process_nonce,
             incarnation: self.local.incarnation,
             epoch: self.ring.epoch,
             ring: self.ring_hash,
@@ -304,7 +304,8 @@ impl Membership {
         at: SocketAddr,
         effects: &mut Vec<Effect>,
     ) {
-        let latest_probe = Some(LatestProbe { run_id: probe.head.run_id, seq: latest });
+        let latest_probe =
+            Some(LatestProbe { process_nonce: probe.head.process_nonce, seq: latest });
         // No probe has the number 0, so earlier releases ignore this ack.
         let beat = Heartbeat {
             latest_probe,

@@ -215,8 +215,8 @@ impl Membership {
         };
         membership.local.announced = membership.current_details();
         membership.rebuild_members(moved, now);
-        // The new boot counter outranks every claim about earlier runs, so the incarnation starts
-        // at 0.
+        // The new boot counter outranks every claim about earlier processes, so the incarnation
+        // starts at 0.
         membership.announce_alive(0);
         membership.probe_at_start(now, effects);
         membership
@@ -355,9 +355,10 @@ impl Membership {
             return Err(Ignored::Foreign);
         }
         if head.from == self.local.id {
-            // A datagram with this node's own ID is an echo, a straggler from an earlier run, or
-            // from a process on a copy of its directory.
-            let doubled = head.run_id != self.local.run_id && head.boot >= self.local.boot;
+            // A datagram with this node's own ID is an echo, a straggler from an earlier process,
+            // or from a process on a copy of its directory.
+            let doubled =
+                head.process_nonce != self.local.process_nonce && head.boot >= self.local.boot;
             return Err(if doubled { Ignored::Doubled } else { Ignored::Misdirected });
         }
         let Some(from) = self.numbers.get(&head.from).copied() else {

@@ -38,7 +38,7 @@ pub(in crate::control) struct RemoteMember {
     pub details: Option<MemberDetails>,
     /// The member's contribution to the fingerprint.
     pub fingerprint: u64,
-    /// The boot counter and run ID of the member's latest process that was heard from.
+    /// The boot counter and process nonce of the member's latest process that was heard from.
     process: Option<(u64, u64)>,
     /// When this node learnt of the member's latest restart.
     restarted_at: Now,
@@ -235,7 +235,7 @@ impl RemoteMember {
                 self.process.is_some() && now > self.restarted_at + MAX_DATAGRAM_DELAY;
             return Err(if self.duplicated { Ignored::Doubled } else { Ignored::Stale });
         }
-        let process = (head.boot, head.run_id);
+        let process = (head.boot, head.process_nonce);
         match self.process {
             Some(known) if known == process => {}
             // Two processes with one boot counter were started from copies of one directory.

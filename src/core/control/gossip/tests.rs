@@ -35,7 +35,7 @@ fn voice(ring: &Ring) -> LocalMember {
     LocalMember {
         id: me.id,
         boot: 1,
-        run_id: 1,
+        process_nonce: 1,
         name: me.name.clone(),
         addr: me.addr,
         shards: 1,
@@ -106,7 +106,7 @@ fn speaker(members: &Membership, from: u16, epoch: u32) -> (SocketAddr, GossipHe
         from: from.id,
         to: members.local.id,
         boot: 3,
-        run_id: 9,
+        process_nonce: 9,
         incarnation: 0,
         epoch: ring.epoch,
         ring: ring.hash(),

@@ -67,7 +67,8 @@ struct PendingChange {
     next_send: Now,
     /// The leader that the request was last sent to, with its boot counter.
     sent_to: Option<(NodeId, u64)>,
-    /// Whether the request was earlier sent to another leader, or to an earlier run of this one.
+    /// Whether the request was earlier sent to another leader, or to an earlier process of this
+    /// one.
     leader_changed: bool,
     /// The outcome once the change is decided. It is held until a quorum has the new ring.
     decided: Option<ChangeOutcome>,

@@ -34,8 +34,8 @@ pub(super) struct LocalNode {
     pub config: ControlConfig,
     pub state: ControlState,
     pub seeds: Seeds,
-    /// A random ID of this run of the process.
-    pub run_id: u64,
+    /// A random number that this process drew when it started.
+    pub process_nonce: u64,
     pub now: Now,
     /// The earlier IDs and the remembered ring that this node's hellos carry.
     pub past: Option<NodeHistory>,
@@ -43,7 +43,7 @@ pub(super) struct LocalNode {
     pub dialled: BTreeMap<SocketAddr, Dialled>,
     /// The address of this node's sockets, if the server has said it.
     pub listen: Option<SocketAddr>,
-    /// When the advertised address last changed in this run; zero if it has not.
+    /// When the advertised address last changed in this process; zero if it has not.
     pub moved_at: Now,
     /// How many keys this node's shards hold.
     pub keys: u64,
@@ -132,7 +132,7 @@ impl LocalNode {
             answer,
             round,
             boot: self.state.boot,
-            run_id: self.run_id,
+            process_nonce: self.process_nonce,
             stage,
             seeds,
             history: self.past.clone(),
@@ -197,6 +197,6 @@ impl LocalNode {
 
     /// Whether this very process sent the hello.
     pub(super) fn is_me(&self, hello: &Hello) -> bool {
-        hello.card.id == self.state.id && hello.run_id == self.run_id
+        hello.card.id == self.state.id && hello.process_nonce == self.process_nonce
     }
 }

@@ -145,7 +145,7 @@ impl Fork {
 pub struct Register {
     me: NodeId,
     /// A random ID of this process. It keeps ballots unique across restarts.
-    run_id: u64,
+    process_nonce: u64,
     kept: Kept,
     /// The identity of the ring that is kept.
     mark: Option<RingId>,
@@ -169,15 +169,15 @@ pub struct Register {
 }
 
 impl Register {
-    /// Creates the register of node `me` from its saved state. `run_id` is a random ID of the
-    /// process.
-    pub fn new(me: NodeId, run_id: u64, kept: Kept) -> Self {
+    /// Creates the register of node `me` from its saved state. `process_nonce` is a random ID of
+    /// the process.
+    pub fn new(me: NodeId, process_nonce: u64, kept: Kept) -> Self {
         let mark = kept.ring.as_deref().map(RingId::of);
         let promised = kept.votes.promised.map_or(0, |ballot| ballot.round);
         let nonce = holds(Rule::BallotNonce);
         Register {
             me,
-            run_id: if nonce { run_id } else { 0 },
+            process_nonce: if nonce { process_nonce } else { 0 },
             mark,
             version: 0,
             in_flight: VecDeque::new(),

@@ -97,7 +97,7 @@ impl Register {
         let promised = self.kept.votes.promised.filter(|_| holds(Rule::BallotNonce));
         self.round = self.round.max(promised.map_or(0, |ballot| ballot.round)) + 1;
         // The process's random ID keeps the ballot unique even if a restart repeats the round.
-        let ballot = Ballot { round: self.round, node: self.me, run_id: self.run_id };
+        let ballot = Ballot { round: self.round, node: self.me, process_nonce: self.process_nonce };
         for member in &ring.members {
             out.push(Output::Tell(member.id, ControlMessage::Prepare { after, ballot }));
         }

@@ -190,7 +190,7 @@ fn nothing_is_told_before_it_is_on_the_disk() {
     let ring = ring_of(&[1, 2, 3]);
     let mut net = Net::of(&ring, &[]);
     let after = net.node(2).mark().expect("a ring");
-    let ballot = Ballot { round: 1, node: NodeId(1), run_id: 1 };
+    let ballot = Ballot { round: 1, node: NodeId(1), process_nonce: 1 };
     let mut out = Vec::new();
     net.node(2).hear(NodeId(1), ControlMessage::Prepare { after, ballot }, &mut out);
     assert_eq!(out, []);
@@ -226,7 +226,7 @@ fn what_waits_for_a_disk_that_refuses_does_not_pile_up() {
     for round in 1..=100 {
         ring = successor(&ring);
         node.hear(NodeId(1), ControlMessage::Ring(Box::new(ring.clone())), &mut out);
-        let ballot = Ballot { round, node: NodeId(1), run_id: 1 };
+        let ballot = Ballot { round, node: NodeId(1), process_nonce: 1 };
         node.hear(
             NodeId(1),
             ControlMessage::Prepare { after: RingId::of(&ring), ballot },
@@ -242,7 +242,8 @@ fn what_waits_for_a_disk_that_refuses_does_not_pile_up() {
     });
     assert_eq!(Vec::from_iter(rings), [2, 101]);
     let told = |message: &ControlMessage| out.contains(&Output::Tell(NodeId(1), message.clone()));
-    let (after, ballot) = (RingId::of(&ring), Ballot { round: 100, node: NodeId(1), run_id: 1 });
+    let (after, ballot) =
+        (RingId::of(&ring), Ballot { round: 100, node: NodeId(1), process_nonce: 1 });
     assert!(told(&ControlMessage::Have(after)));
     assert!(told(&ControlMessage::Promise { after, ballot, accepted: None }));
     assert_eq!(out.len(), 4, "{out:?}");

@@ -69,7 +69,7 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// What the restore-detection file says about the last process that held it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PreviousRun {
+pub struct PreviousProcess {
     /// The random part of the process's actor ID.
     pub actor_nonce: u64,
     /// The ends of the process's logs, by shard.
@@ -92,7 +92,7 @@ impl NonceChoice {
     /// `draw` returns at least 48 random bits.
     pub fn after(
         last: Option<u64>,
-        restore_file: Option<&PreviousRun>,
+        restore_file: Option<&PreviousProcess>,
         ends: &[LogEnd],
         draw: impl FnOnce() -> u64,
     ) -> NonceChoice {
@@ -122,7 +122,7 @@ impl NonceChoice {
     }
 }
 
-impl PreviousRun {
+impl PreviousProcess {
     /// Whether logs with these ends may lack synced data, because one of them is shorter than the
     /// previous process left it.
     pub fn reaches_beyond(&self, ends: &[LogEnd]) -> bool {
@@ -178,7 +178,7 @@ impl RestoreFile {
 
     /// The record of the previous process, if that process ran since the last reboot, had this
     /// number of shards, and recorded the end of every log.
-    pub fn written(&self, shards: u16) -> io::Result<Option<PreviousRun>> {
+    pub fn written(&self, shards: u16) -> io::Result<Option<PreviousProcess>> {
         let len = LINES_AT + LINE_BYTES * usize::from(shards);
         let mut bytes = vec![0; len];
         match self.file.read_exact_at(&mut bytes, 0) {
@@ -203,7 +203,7 @@ impl RestoreFile {
             })
         });
         let ends: Option<Vec<LogEnd>> = lines.collect();
-        Ok(ends.map(|ends| PreviousRun { actor_nonce, ends }))
+        Ok(ends.map(|ends| PreviousProcess { actor_nonce, ends }))
     }
 
     /// The checksums of the two control states that the previous process may have left on disk, if
@@ -372,7 +372,7 @@ mod tests {
         assert!(matches!(refused, Err(RestoreFileError::InUse(_))), "{refused:?}");
         drop(restore_file);
         let restore_file = RestoreFile::open(guard_dir.path(), 7).unwrap();
-        let written = PreviousRun { actor_nonce: 9, ends: vec![end(3, 5), end(1, 8)] };
+        let written = PreviousProcess { actor_nonce: 9, ends: vec![end(3, 5), end(1, 8)] };
         assert_eq!(restore_file.written(2).unwrap(), Some(written.clone()));
         assert_eq!(restore_file.written(4).unwrap(), None, "of another number of shards");
         let mut later = restore_file.clone();
@@ -432,7 +432,7 @@ mod tests {
     #[test]
     fn an_actor_id_is_kept_only_if_every_log_ends_as_recorded() {
         let ends = [end(3, 5), end(1, 8)];
-        let restore_file = PreviousRun { actor_nonce: 9, ends: ends.to_vec() };
+        let restore_file = PreviousProcess { actor_nonce: 9, ends: ends.to_vec() };
         let draw = || u64::MAX;
         let drawn = NonceChoice::Drawn((1 << 48) - 1);
         assert_eq!(

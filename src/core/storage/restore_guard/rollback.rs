@@ -19,11 +19,11 @@ use crate::storage::LogEnd;
 /// The oldest IDs are dropped first.
 const MAX_KEPT_LOG_ENDS: usize = 4096;
 /// The minimum number of earlier actor IDs that a directory keeps, however many shards it has.
-const MIN_KEPT_RUNS: usize = 256;
+const MIN_KEPT_PROCESSES: usize = 256;
 
 /// The state in which the last process with some actor ID left a directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RunEnd {
+pub struct ProcessEnd {
     /// The random part of the actor ID.
     #[serde(rename = "life")]
     pub actor_nonce: u64,
@@ -47,7 +47,7 @@ pub struct Witness {
 impl Witness {
     /// Whether a directory in the state `now` was rolled back. `before` has the end states of its
     /// earlier actor IDs.
-    pub fn sees_loss(&self, now: &RunEnd, logs: &[LogEnd], before: &[RunEnd]) -> bool {
+    pub fn sees_loss(&self, now: &ProcessEnd, logs: &[LogEnd], before: &[ProcessEnd]) -> bool {
         if self.actor_nonce == now.actor_nonce {
             return !self.came_before(now);
         }
@@ -62,12 +62,12 @@ impl Witness {
 
     /// Whether the directory has run elsewhere since the file was written. Such a file proves
     /// nothing.
-    pub fn is_old(&self, now: &RunEnd, logs: &[LogEnd], before: &[RunEnd]) -> bool {
+    pub fn is_old(&self, now: &ProcessEnd, logs: &[LogEnd], before: &[ProcessEnd]) -> bool {
         self.actor_nonce != now.actor_nonce && !self.sees_loss(now, logs, before)
     }
 
     /// Whether a directory in this state has all data that the process left.
-    fn came_before(&self, end: &RunEnd) -> bool {
+    fn came_before(&self, end: &ProcessEnd) -> bool {
         let logs = self.ends.iter().flatten().map(|written| written.batch.0);
         self.control.is_none_or(|states| states.contains(&end.control))
             && logs.zip(&end.ends).all(|(written, end)| written <= *end)
@@ -75,8 +75,8 @@ impl Witness {
 }
 
 /// Records the end state of an actor ID, and drops the oldest records when there are too many.
-pub fn note_end(ends: &mut Vec<RunEnd>, end: RunEnd) {
-    let most = (MAX_KEPT_LOG_ENDS / end.ends.len().max(1)).max(MIN_KEPT_RUNS);
+pub fn note_end(ends: &mut Vec<ProcessEnd>, end: ProcessEnd) {
+    let most = (MAX_KEPT_LOG_ENDS / end.ends.len().max(1)).max(MIN_KEPT_PROCESSES);
     ends.retain(|other| other.actor_nonce != end.actor_nonce);
     ends.push(end);
     ends.drain(..ends.len().saturating_sub(most));
@@ -98,17 +98,17 @@ mod tests {
         starts: Vec<(u64, u32)>,
         boot: u32,
         actor_nonce: u64,
-        runs: Vec<(u64, u32, Vec<u64>)>,
+        ended: Vec<(u64, u32, Vec<u64>)>,
     }
 
     impl Directory {
         /// The checksum of the control state depends on its boot counter and its votes, which are
         /// the odd numbers.
-        fn end(&self) -> RunEnd {
+        fn end(&self) -> ProcessEnd {
             let votes = self.held.iter().filter(|number| *number % 2 == 1);
             let control = votes.fold(self.boot, |sum, vote| sum.wrapping_mul(0x0100_0193) ^ vote);
             let writes = self.held.iter().filter(|number| *number % 2 == 0);
-            RunEnd { actor_nonce: self.actor_nonce, control, ends: vec![writes.count() as u64] }
+            ProcessEnd { actor_nonce: self.actor_nonce, control, ends: vec![writes.count() as u64] }
         }
 
         fn logs(&self) -> Vec<LogEnd> {
@@ -117,22 +117,22 @@ mod tests {
             vec![LogEnd { batch: Batch(writes.count() as u64), link }]
         }
 
-        fn before(&self) -> Vec<RunEnd> {
-            let end = |(actor_nonce, control, ends): &(u64, u32, Vec<u64>)| RunEnd {
+        fn before(&self) -> Vec<ProcessEnd> {
+            let end = |(actor_nonce, control, ends): &(u64, u32, Vec<u64>)| ProcessEnd {
                 actor_nonce: *actor_nonce,
                 control: *control,
                 ends: ends.clone(),
             };
-            self.runs.iter().map(end).collect()
+            self.ended.iter().map(end).collect()
         }
 
         fn start(&mut self, actor_nonce: u64) {
-            let mut runs = self.before();
+            let mut ended = self.before();
             if actor_nonce != self.actor_nonce {
-                note_end(&mut runs, self.end());
+                note_end(&mut ended, self.end());
             }
-            self.runs =
-                runs.into_iter().map(|end| (end.actor_nonce, end.control, end.ends)).collect();
+            self.ended =
+                ended.into_iter().map(|end| (end.actor_nonce, end.control, end.ends)).collect();
             (self.actor_nonce, self.boot) = (actor_nonce, self.boot + 1);
             self.starts.push((actor_nonce, self.boot));
         }
@@ -153,7 +153,7 @@ mod tests {
     /// Whether the file is taken as proof of a loss. `notes` says whether the recorded end states
     /// of earlier actor IDs are used.
     fn sees_loss(file: &Directory, directory: &Directory, notes: bool) -> bool {
-        let RunEnd { actor_nonce, control, .. } = file.end();
+        let ProcessEnd { actor_nonce, control, .. } = file.end();
         let witness = Witness { actor_nonce, control: Some([control; 2]), ends: Some(file.logs()) };
         let before = if notes { directory.before() } else { Vec::new() };
         witness.sees_loss(&directory.end(), &directory.logs(), &before)
@@ -218,7 +218,7 @@ mod tests {
             starts: Vec::new(),
             boot: 0,
             actor_nonce: 1,
-            runs: Vec::new(),
+            ended: Vec::new(),
         };
         let first = World { directory, backup: None, file: None, runs: None, next: 1 };
         let (mut seen, mut open) = (BTreeSet::new(), VecDeque::from([(Vec::new(), first)]));
@@ -257,10 +257,13 @@ mod tests {
 
     #[test]
     fn the_oldest_actor_ids_are_forgotten_first() {
-        let end = |actor_nonce| RunEnd { actor_nonce, control: 0, ends: vec![0; 64] };
+        let end = |actor_nonce| ProcessEnd { actor_nonce, control: 0, ends: vec![0; 64] };
         let mut ends = Vec::new();
         (0..300).for_each(|actor_nonce| note_end(&mut ends, end(actor_nonce)));
-        assert_eq!((ends.len(), ends[0].actor_nonce), (MIN_KEPT_RUNS, 300 - MIN_KEPT_RUNS as u64));
+        assert_eq!(
+            (ends.len(), ends[0].actor_nonce),
+            (MIN_KEPT_PROCESSES, 300 - MIN_KEPT_PROCESSES as u64)
+        );
         note_end(&mut ends, end(100));
         assert_eq!(ends.iter().filter(|end| end.actor_nonce == 100).count(), 1);
     }

@@ -30,7 +30,7 @@ const ifShort = ({ short }) => short && notice('warn', 'Fewer replicas answered 
 /** @type {(write: api.Contribution, type: string) => string} */
 function effectOf(write, type) {
   if (write.added === undefined) return type === 'set' ? 'added it' : `set it to ${contentOf(write)}`;
-  return `added ${write.added}${write.inherited === undefined ? '' : `, and holds ${write.inherited} from earlier runs of nodes`}`;
+  return `added ${write.added}${write.inherited === undefined ? '' : `, and holds ${write.inherited} from earlier starts of nodes`}`;
 }
 
 /** @type {(writes: api.Contribution[], type: string) => HTMLElement} */

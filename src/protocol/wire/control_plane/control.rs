@@ -51,7 +51,7 @@ pub struct Ballot {
     pub node: NodeId,
     /// The random ID of the proposer's process.
     #[serde(rename = "life")]
-    pub run_id: u64,
+    pub process_nonce: u64,
 }
 
 /// A ring's identity. It also names the Paxos instance that decides on the next ring.

@@ -141,7 +141,7 @@ pub struct Hello {
     pub boot: u64,
     /// The random ID of the sender's process.
     #[serde(rename = "life")]
-    pub run_id: u64,
+    pub process_nonce: u64,
     /// The sender's identity and settings.
     pub card: FounderInfo,
     /// The sender's progress in founding.
@@ -245,7 +245,7 @@ impl Hello {
             round: 0,
             at,
             boot: 0,
-            run_id: 0,
+            process_nonce: 0,
             card,
             stage: FoundingStage::Doubting,
             seeds: String::new(),

@@ -428,7 +428,7 @@ pub struct GossipHeader {
     pub boot: u64,
     /// The random ID of the sender's process.
     #[serde(rename = "life")]
-    pub run_id: u64,
+    pub process_nonce: u64,
     /// How many suspicions the sender has refuted since its boot.
     pub incarnation: u64,
     /// The epoch of the sender's ring.
@@ -444,16 +444,36 @@ type PackedHeader = (ClusterId, NodeId, NodeId, u64, u64, u64, Epoch, u64, u64);
 
 impl From<GossipHeader> for PackedHeader {
     fn from(it: GossipHeader) -> Self {
-        let GossipHeader { cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint } =
-            it;
-        (cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint)
+        let GossipHeader {
+            cluster,
+            from,
+            to,
+            boot,
+            process_nonce,
+            incarnation,
+            epoch,
+            ring,
+            fingerprint,
+        } = it;
+        (cluster, from, to, boot, process_nonce, incarnation, epoch, ring, fingerprint)
     }
 }
 
 impl From<PackedHeader> for GossipHeader {
     fn from(packed: PackedHeader) -> Self {
-        let (cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint) = packed;
-        GossipHeader { cluster, from, to, boot, run_id, incarnation, epoch, ring, fingerprint }
+        let (cluster, from, to, boot, process_nonce, incarnation, epoch, ring, fingerprint) =
+            packed;
+        GossipHeader {
+            cluster,
+            from,
+            to,
+            boot,
+            process_nonce,
+            incarnation,
+            epoch,
+            ring,
+            fingerprint,
+        }
     }
 }
 
@@ -584,8 +604,9 @@ pub struct Heartbeat {
 /// The probe with the highest sequence number that has arrived from a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LatestProbe {
-    /// The run ID of that process.
-    pub run_id: u64,
+    /// The nonce of that process.
+    #[serde(rename = "run_id")]
+    pub process_nonce: u64,
     /// The probe's sequence number.
     pub seq: u64,
 }
@@ -682,4 +703,16 @@ pub fn take_fitting<T>(items: &mut Vec<T>, beside: usize, bytes: impl Fn(&T) -> 
     let count = items.iter().take_while(fits).count();
     let rest = items.split_off(count);
     std::mem::replace(items, rest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// No vector has a heartbeat with this field.
+    #[test]
+    fn a_latest_probe_has_its_released_field_names() {
+        let bytes = rmp_serde::to_vec_named(&LatestProbe { process_nonce: 1, seq: 2 }).unwrap();
+        assert_eq!(bytes, b"\x82\xa6run_id\x01\xa3seq\x02");
+    }
 }

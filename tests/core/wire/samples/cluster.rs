@@ -76,7 +76,7 @@ pub(super) fn vote() -> ControlMessage {
         protocol: 0,
     };
     let after = RingId { cluster: ring.cluster, lineage: 0, epoch: Epoch(1), hash: 0xbeef };
-    let ballot = Ballot { round: 3, node: NodeId(0xa1), run_id: 0xfeed };
+    let ballot = Ballot { round: 3, node: NodeId(0xa1), process_nonce: 0xfeed };
     let accepted = Some(Vote { ballot: Ballot { round: 2, ..ballot }, ring: Box::new(ring) });
     ControlMessage::Promise { after, ballot, accepted }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use ringdove_core::storage::{LogEnd, PreviousRun, RealDisk, Store, StoreError, ValuePointer};
+use ringdove_core::storage::{LogEnd, PreviousProcess, RealDisk, Store, StoreError, ValuePointer};
 
 use super::Outcome;
 use super::check;
@@ -148,7 +148,7 @@ impl Whole {
         if let Some(what) = found.differs_from(&expected) {
             return Err(format!("{what} is wrong, and nothing says so"));
         }
-        let written = PreviousRun { actor_nonce: 1, ends: vec![self.end] };
+        let written = PreviousProcess { actor_nonce: 1, ends: vec![self.end] };
         let shorter = written.reaches_beyond(&[store.end()]);
         if opened.batches < self.journal.acknowledged() && !shorter {
             return Err("acknowledged writes are missing, and nothing says so".to_owned());

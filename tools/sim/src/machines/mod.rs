@@ -70,9 +70,9 @@ pub(crate) trait Observer {
 enum Item {
     Datagram { to: SocketAddr, from: SocketAddr, bytes: Vec<u8> },
     Told { to: SocketAddr, from: NodeId, message: Box<ControlMessage> },
-    Persisted { at: usize, run_id: u64, number: u64, fits: bool },
-    Resolved { at: usize, run_id: u64, seed: String },
-    Tick { at: usize, run_id: u64 },
+    Persisted { at: usize, start: u64, number: u64, fits: bool },
+    Resolved { at: usize, start: u64, seed: String },
+    Tick { at: usize, start: u64 },
 }
 
 /// One control machine with its disk, and the effects that it has produced for its node.
@@ -89,7 +89,7 @@ pub(crate) struct Node {
     /// Whether the node's disk is full.
     pub(crate) full: bool,
     pub(crate) machine: Option<Control>,
-    run_id: u64,
+    start: u64,
     pub(crate) born: Duration,
     /// How far the node's monotonic clock is ahead of its uptime.
     pub(crate) skew: Duration,
@@ -185,7 +185,7 @@ impl<W: Observer> Machines<W> {
                 writing: Vec::new(),
                 full: false,
                 machine: None,
-                run_id: 0,
+                start: 0,
                 born: Duration::ZERO,
                 skew: Duration::ZERO,
                 wall_ahead_ms: 0,
@@ -215,7 +215,7 @@ impl<W: Observer> Machines<W> {
         let machine = node.machine.insert(machine.expect("a fine configuration"));
         machine.set_hold_protocol(node.holds_protocol);
         machine.set_replace_by_name(node.replaces_by_name);
-        (node.run_id, node.born, node.paused) = (node.run_id + 1, self.now, Duration::ZERO);
+        (node.start, node.born, node.paused) = (node.start + 1, self.now, Duration::ZERO);
         node.view = None;
         self.step(at, Event::Tick);
     }
@@ -260,9 +260,9 @@ impl<W: Observer> Machines<W> {
     fn dispatch(&mut self, item: Item) {
         let at = match &item {
             Item::Datagram { to, .. } | Item::Told { to, .. } => self.index_at(*to),
-            Item::Persisted { at, run_id, .. }
-            | Item::Resolved { at, run_id, .. }
-            | Item::Tick { at, run_id } => (self.nodes[*at].run_id == *run_id).then_some(*at),
+            Item::Persisted { at, start, .. }
+            | Item::Resolved { at, start, .. }
+            | Item::Tick { at, start } => (self.nodes[*at].start == *start).then_some(*at),
         };
         let Some(at) = at else { return };
         let now = self.clock(at);
@@ -308,18 +308,18 @@ impl<W: Observer> Machines<W> {
         let now = self.clock(at);
         let node = &mut self.nodes[at];
         let Some(machine) = &mut node.machine else { return };
-        let (mut effects, run_id) = (Vec::new(), node.run_id);
+        let (mut effects, start) = (Vec::new(), node.start);
         let wall_ms = WALL_START_MS + self.now.as_millis() as u64;
         machine.set_wall_clock(wall_ms.saturating_add_signed(node.wall_ahead_ms));
         machine.step(now, event, &mut effects);
         let due = machine.next_deadline();
         assert!(due > now, "a machine that is always due");
         self.ids.insert(machine.id(), at);
-        self.later(due - now, Item::Tick { at, run_id });
-        effects.into_iter().for_each(|effect| self.carry_out(at, run_id, effect));
+        self.later(due - now, Item::Tick { at, start });
+        effects.into_iter().for_each(|effect| self.carry_out(at, start, effect));
     }
 
-    fn carry_out(&mut self, at: usize, run_id: u64, effect: Effect) {
+    fn carry_out(&mut self, at: usize, start: u64, effect: Effect) {
         let node = &mut self.nodes[at];
         match effect {
             Effect::Datagram(to, bytes) => {
@@ -328,18 +328,18 @@ impl<W: Observer> Machines<W> {
             }
             Effect::Tell { to, at: known, message } => self.tell(at, to, known, message),
             Effect::Persist(number, _) if node.full => {
-                self.later(LEAST, Item::Persisted { at, run_id, number, fits: false });
+                self.later(LEAST, Item::Persisted { at, start, number, fits: false });
             }
             Effect::Persist(number, state) => {
                 node.writing.push((number, self.observer.writes(at, state)));
                 let after = self.conditions.late(&mut self.rng, self.conditions.disk);
-                self.later(after, Item::Persisted { at, run_id, number, fits: true });
+                self.later(after, Item::Persisted { at, start, number, fits: true });
             }
             Effect::Publish(view) => {
                 self.observer.published(&self.nodes, &self.ids, at, &view);
                 self.nodes[at].view = Some(view);
             }
-            Effect::Resolve(seed) => self.later(LEAST, Item::Resolved { at, run_id, seed }),
+            Effect::Resolve(seed) => self.later(LEAST, Item::Resolved { at, start, seed }),
             Effect::Dial(routes) => node.routes = routes,
             Effect::CheckLane(member, number) => node.checked_lanes.push((member, number)),
             Effect::Refuse(actors) => node.refused.extend(actors),

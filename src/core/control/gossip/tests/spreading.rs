@@ -96,8 +96,8 @@ fn the_second_process_of_a_boot_is_told_if_it_is_behind() {
     for (first, second, told) in [(5, 4, true), (5, 5, true), (5, 6, false)] {
         let of = MemberNumber(3);
         let mut world = World::new(14, &["a"; 4]);
-        let probe = |world: &World, run_id, seq, position| {
-            let head = GossipHeader { run_id, ..world.head(of) };
+        let probe = |world: &World, process_nonce, seq, position| {
+            let head = GossipHeader { process_nonce, ..world.head(of) };
             let (log, news) = (vec![7, position], Vec::new());
             Datagram::Probe(Heartbeat { log, news, ..super::beat(head, seq) })
         };

@@ -49,7 +49,7 @@ impl World {
             from: ring.member(from).expect("a member").id,
             to: self.members.local.id,
             boot: 1,
-            run_id: 9,
+            process_nonce: 9,
             incarnation: 0,
             epoch: ring.epoch,
             ring: ring.hash(),

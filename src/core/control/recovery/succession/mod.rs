@@ -394,7 +394,8 @@ impl Succession {
                 lineage: ring.lineage.saturating_sub(1),
                 ..RingId::of(ring)
             };
-            let ballot = Ballot { round: 0, node: core.me.state.id, run_id: core.me.run_id };
+            let ballot =
+                Ballot { round: 0, node: core.me.state.id, process_nonce: core.me.process_nonce };
             let silent = others().filter(|id| !voted(*id));
             let message = |id| {
                 let vote = Vote { ballot, ring: Box::new(ring.clone()) };
@@ -453,7 +454,8 @@ impl Succession {
         // chosen.
         core.me.state.keep(core.register.kept());
         core.me.state.succeed_in_place(None, true, &mut core.random);
-        core.register = Register::new(core.me.state.id, core.me.run_id, core.me.state.kept());
+        core.register =
+            Register::new(core.me.state.id, core.me.process_nonce, core.me.state.kept());
         let mut founding = Founding::new(&core.me.state, core.me.now);
         founding.pending = Pending::NewId;
         core.phase = Phase::Founding(Box::new(founding));
