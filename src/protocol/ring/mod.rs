@@ -1,7 +1,7 @@
 //! Which member holds which data: tokens, slots, partitions, members, and their table.
 //!
 //! A key's [`Token`] is a fixed hash of its bucket and key. The top 14 bits are its [`Slot`], the
-//! unit of causality, repair and transfer, which is never split. A *partition* is a run of slots
+//! unit of causality, repair and transfer, which is never split. A *partition* is a range of slots
 //! with one replica set. There are about 16 partitions per member (proportional partitions), so a
 //! cluster of any size is balanced and a change moves little data. The table is explicit: replica
 //! sets are stored, not found by walking along the tokens. This is consistent hashing (Karger et

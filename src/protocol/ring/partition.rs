@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Epoch, MemberNumber, Slot};
 use crate::rules::{Rule, holds};
 
-/// A run of consecutive slots with one replica set. It ends where the next begins.
+/// A range of consecutive slots with one replica set. It ends where the next begins.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Partition {
     /// The partition's first slot.

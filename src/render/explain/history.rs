@@ -130,7 +130,7 @@ impl<'a> History<'a> {
         dots.words(|actor| self.actors.get(&actor).cloned().unwrap_or_else(|| actor.to_string()))
     }
 
-    /// The labels of these values. A run of four or more becomes one label, like `#1-#9`.
+    /// The labels of these values. A range of four or more becomes one label, like `#1-#9`.
     pub(super) fn labels<'s>(&'s self, values: impl IntoIterator<Item = &'s usize>) -> Vec<String> {
         let labels: Vec<&str> =
             values.into_iter().map(|at| self.values[*at].label.as_str()).collect();
@@ -142,12 +142,13 @@ impl<'a> History<'a> {
             let ((front, number), (other_front, next)) = (parts(pair[0]), parts(pair[1]));
             front == other_front && number + 1 == next
         };
-        let runs = labels.chunk_by(|one, next| follows(&[one, next]));
-        runs.flat_map(|run| match run {
-            [first, _, _, .., last] => vec![format!("{first}-{last}")],
-            few => few.iter().map(ToString::to_string).collect(),
-        })
-        .collect()
+        let ranges = labels.chunk_by(|one, next| follows(&[one, next]));
+        ranges
+            .flat_map(|range| match range {
+                [first, _, _, .., last] => vec![format!("{first}-{last}")],
+                few => few.iter().map(ToString::to_string).collect(),
+            })
+            .collect()
     }
 
     /// The sorted names of the members that did not answer.

@@ -31,8 +31,8 @@ impl Driver {
         }
         let timings = self.context.drivers[usize::from(self.context.number)].timings();
         let (mut bytes, protocol) = (all, connection.protocol);
-        // Any other frame ends the run. Invalid frames and duplicate IDs must get their errors from
-        // the slow path.
+        // Any other frame ends the sequence. Invalid frames and duplicate IDs must get their errors
+        // from the slow path.
         while let Ok(Some(header)) = wire::peek(bytes)
             && let Some((frame, rest)) = bytes.split_at_checked(header.frame_bytes())
             && let Some(spec) = HeaderSpec::of(header.kind)

@@ -9,7 +9,7 @@ use super::changes::{change, go_on_until, leave, ring};
 use super::net::{Conditions, Net, finding, seconds};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Run {
+enum Release {
     /// A release before protocol 7: it says nothing about protocols, and never switches.
     Old,
     New,
@@ -19,24 +19,24 @@ enum Run {
 
 /// Starts a node, or restarts it. Returns `false` if the old release would refuse its data
 /// directory.
-fn start(net: &mut Net, place: usize, run: Run) -> bool {
+fn start(net: &mut Net, place: usize, release: Release) -> bool {
     net.kill(place);
-    if run == Run::Old && net.nodes[place].disk.protocol_needed() > 0 {
+    if release == Release::Old && net.nodes[place].disk.protocol_needed() > 0 {
         return false;
     }
-    net.nodes[place].holds_protocol = run != Run::New;
+    net.nodes[place].holds_protocol = release != Release::New;
     net.observer.old.retain(|old| *old != place);
-    net.observer.old.extend((run == Run::Old).then_some(place));
+    net.observer.old.extend((release == Release::Old).then_some(place));
     net.start(place);
     true
 }
 
 /// A cluster that these nodes have founded.
-fn founded(seed: u64, runs: &[Run]) -> Net {
+fn founded(seed: u64, releases: &[Release]) -> Net {
     let mut net = Net::empty(seed);
-    net.add_all(runs.len(), &Vec::from_iter(0..runs.len()));
-    for (place, run) in runs.iter().enumerate() {
-        assert!(start(&mut net, place, *run));
+    net.add_all(releases.len(), &Vec::from_iter(0..releases.len()));
+    for (place, release) in releases.iter().enumerate() {
+        assert!(start(&mut net, place, *release));
     }
     assert!(net.run_until(seconds(20.0), Net::settled));
     net
@@ -59,7 +59,7 @@ fn assert_way_back_stays_open(net: &mut Net) {
 #[test]
 fn new_founders_have_every_feature_in_their_first_ring() {
     for count in [1, 3] {
-        let net = founded(1, &vec![Run::New; count]);
+        let net = founded(1, &vec![Release::New; count]);
         assert!(is_switched(&net));
         assert_eq!(ring(&net, 0).epoch, Epoch(1));
         assert_eq!(net.nodes[0].disk.protocol_needed(), PROTOCOL_MAX);
@@ -68,8 +68,8 @@ fn new_founders_have_every_feature_in_their_first_ring() {
 
 #[test]
 fn founders_of_mixed_releases_agree_on_a_ring_that_the_old_release_can_read() {
-    for other in [Run::Old, Run::Holding] {
-        let mut net = founded(2, &[Run::New, other, Run::New]);
+    for other in [Release::Old, Release::Holding] {
+        let mut net = founded(2, &[Release::New, other, Release::New]);
         net.assert_one_cluster();
         assert_way_back_stays_open(&mut net);
         let bytes = net.nodes[0].disk.encode();
@@ -79,8 +79,8 @@ fn founders_of_mixed_releases_agree_on_a_ring_that_the_old_release_can_read() {
 
 #[test]
 fn a_rolling_upgrade_switches_after_the_last_member_and_names_those_before() {
-    let mut net = founded(3, &[Run::Old; 3]);
-    start(&mut net, 0, Run::New);
+    let mut net = founded(3, &[Release::Old; 3]);
+    start(&mut net, 0, Release::New);
     assert_way_back_stays_open(&mut net);
     let waits = finding(&net, 0, "older-release").expect("the old members are named");
     assert!(waits.what.contains("n2, n3 run an older release"), "{waits:?}");
@@ -90,30 +90,30 @@ fn a_rolling_upgrade_switches_after_the_last_member_and_names_those_before() {
     assert!(noted.map(|line| line.name).all(|name| name != "n1"));
     assert_eq!(net.machine(0).members().iter().filter(|line| !line.note.is_empty()).count(), 2);
 
-    start(&mut net, 1, Run::New);
+    start(&mut net, 1, Release::New);
     assert_way_back_stays_open(&mut net);
-    start(&mut net, 2, Run::New);
+    start(&mut net, 2, Release::New);
     assert!(net.run_until(seconds(10.0), is_switched));
     net.run(2.0);
     assert_eq!(net.machine(1).doctor(), []);
-    assert!(!start(&mut net, 1, Run::Old));
+    assert!(!start(&mut net, 1, Release::Old));
 }
 
 #[test]
 fn one_holding_member_keeps_the_way_back_open_until_it_is_restarted_without_that() {
-    let mut net = founded(4, &[Run::Old; 3]);
-    for (place, run) in [Run::Holding, Run::New, Run::New].into_iter().enumerate() {
-        start(&mut net, place, run);
+    let mut net = founded(4, &[Release::Old; 3]);
+    for (place, release) in [Release::Holding, Release::New, Release::New].into_iter().enumerate() {
+        start(&mut net, place, release);
     }
     assert_way_back_stays_open(&mut net);
     for place in 0..3 {
         let held = finding(&net, place, "protocol-held").expect("every member tells");
         assert_eq!(held.members, ["n1"]);
     }
-    start(&mut net, 0, Run::New);
+    start(&mut net, 0, Release::New);
     assert!(net.run_until(seconds(15.0), is_switched));
     // A hold comes too late now, and must not shut the node out.
-    start(&mut net, 0, Run::Holding);
+    start(&mut net, 0, Release::Holding);
     net.run(5.0);
     assert!(net.settled() && is_switched(&net));
     assert_eq!(net.machine(0).doctor(), []);
@@ -121,12 +121,12 @@ fn one_holding_member_keeps_the_way_back_open_until_it_is_restarted_without_that
 
 #[test]
 fn a_member_that_is_down_holds_the_switch_back_until_it_is_removed() {
-    let mut net = founded(5, &[Run::Old, Run::New, Run::New, Run::New]);
+    let mut net = founded(5, &[Release::Old, Release::New, Release::New, Release::New]);
     // The member ran the new release when it was last heard from, but it may come back with any
     // release.
     net.kill(3);
     net.run(10.0);
-    start(&mut net, 0, Run::New);
+    start(&mut net, 0, Release::New);
     assert_way_back_stays_open(&mut net);
     assert_eq!(finding(&net, 1, "switch-waits").expect("it is named").members, ["n4"]);
     change(&mut net, 0, &[leave("n4", true)]).expect("decided");
@@ -136,10 +136,10 @@ fn a_member_that_is_down_holds_the_switch_back_until_it_is_removed() {
 
 #[test]
 fn a_member_whose_disk_is_full_holds_the_switch_back() {
-    let mut net = founded(6, &[Run::Old, Run::New, Run::New]);
+    let mut net = founded(6, &[Release::Old, Release::New, Release::New]);
     let last = (1..3).max_by_key(|place| net.nodes[*place].disk.id).expect("two members");
     net.nodes[last].full = true;
-    start(&mut net, 0, Run::New);
+    start(&mut net, 0, Release::New);
     net.run(20.0);
     assert!(!ring(&net, 0).has(Feature::Renewals));
     net.nodes[last].full = false;
@@ -151,7 +151,7 @@ fn a_member_whose_disk_is_full_holds_the_switch_back() {
 #[test]
 fn no_ring_is_switched_while_a_member_can_run_the_old_release() {
     for seed in histories::some_of(0..40) {
-        let mut net = founded(seed, &[Run::Old, Run::New, Run::New]);
+        let mut net = founded(seed, &[Release::Old, Release::New, Release::New]);
         net.run(2.0);
         net.conditions = Conditions { loss: 0.1, disk: seconds(0.3), ..Conditions::fine() };
         let is_safe = |net: &Net| {
@@ -162,17 +162,18 @@ fn no_ring_is_switched_while_a_member_can_run_the_old_release() {
             !net.nodes.iter().any(|node| switched(&node.disk))
                 || net.nodes.iter().all(|node| node.disk.protocol_needed() == PROTOCOL_MAX)
         };
-        start(&mut net, 0, Run::New);
+        start(&mut net, 0, Release::New);
         for _ in 0..4 {
             let pause = seconds(net.rng.index(1500) as f64 / 1000.0);
             assert!(!net.run_until(pause, |net| !is_safe(net)), "seed {seed}");
-            let (place, run) = (net.rng.index(3), [Run::Old, Run::New][net.rng.index(2)]);
-            if !start(&mut net, place, run) {
-                start(&mut net, place, Run::New);
+            let (place, release) =
+                (net.rng.index(3), [Release::Old, Release::New][net.rng.index(2)]);
+            if !start(&mut net, place, release) {
+                start(&mut net, place, Release::New);
             }
         }
         for place in net.observer.old.clone() {
-            start(&mut net, place, Run::New);
+            start(&mut net, place, Release::New);
         }
         assert!(
             net.run_until(seconds(90.0), |net| !is_safe(net) || is_switched(net)),
@@ -184,20 +185,20 @@ fn no_ring_is_switched_while_a_member_can_run_the_old_release() {
 
 #[test]
 fn an_old_node_joins_before_the_switch_and_holds_it_back() {
-    let mut net = founded(7, &[Run::Old, Run::New, Run::New]);
+    let mut net = founded(7, &[Release::Old, Release::New, Release::New]);
     let new = net.add(&[0, 1, 2]);
-    start(&mut net, new, Run::Old);
+    start(&mut net, new, Release::Old);
     assert!(net.run_until(seconds(20.0), Net::settled));
-    start(&mut net, 0, Run::New);
+    start(&mut net, 0, Release::New);
     assert_way_back_stays_open(&mut net);
     assert_eq!(finding(&net, 0, "older-release").expect("it is named").members, ["n4"]);
 }
 
 #[test]
 fn after_the_switch_an_old_node_is_not_admitted_and_both_sides_say_why() {
-    let mut net = founded(8, &[Run::New; 3]);
+    let mut net = founded(8, &[Release::New; 3]);
     let new = net.add(&[0, 1, 2]);
-    start(&mut net, new, Run::Old);
+    start(&mut net, new, Release::Old);
     net.run(20.0);
     assert_eq!(ring(&net, 0).members.len(), 3);
     let switched = format!("switched to protocol {PROTOCOL_MAX}");
@@ -207,7 +208,7 @@ fn after_the_switch_an_old_node_is_not_admitted_and_both_sides_say_why() {
     assert_eq!(net.nodes[0].said.iter().filter(|line| line.contains("too old")).count(), 1);
 
     // Holding the next switch back is no reason to refuse a node.
-    start(&mut net, new, Run::Holding);
+    start(&mut net, new, Release::Holding);
     assert!(net.run_until(seconds(20.0), Net::settled));
     assert_eq!(finding(&net, 0, "release-too-old"), None);
 }
@@ -215,9 +216,9 @@ fn after_the_switch_an_old_node_is_not_admitted_and_both_sides_say_why() {
 #[test]
 fn an_old_release_on_a_backup_from_before_the_switch_is_refused() {
     for keeps_id in [true, false] {
-        let mut net = founded(9, &[Run::Old, Run::New, Run::New]);
+        let mut net = founded(9, &[Release::Old, Release::New, Release::New]);
         let mut backup = net.nodes[0].disk.clone();
-        start(&mut net, 0, Run::New);
+        start(&mut net, 0, Release::New);
         assert!(net.run_until(seconds(15.0), is_switched));
         net.kill(0);
         // A later boot counter, so that only its release can be held against it.
@@ -227,14 +228,14 @@ fn an_old_release_on_a_backup_from_before_the_switch_is_refused() {
         }
         net.nodes[0].disk = backup;
         let hash = ring(&net, 1).hash();
-        assert!(start(&mut net, 0, Run::Old));
+        assert!(start(&mut net, 0, Release::Old));
         net.run(20.0);
         assert_eq!((net.seen(1).len(), ring(&net, 1).hash()), (2, hash), "{keeps_id}");
         assert!(finding(&net, 1, "release-too-old").is_some(), "{keeps_id}");
         assert_eq!(finding(&net, 1, "down"), None, "it runs, so starting it is no advice");
         assert!(net.machine(1).ignored().contains_key(&Ignored::Outdated));
 
-        start(&mut net, 0, Run::New);
+        start(&mut net, 0, Release::New);
         assert!(net.run_until(seconds(30.0), |net| net.seen(1).len() == 3 && is_switched(net)));
     }
 }

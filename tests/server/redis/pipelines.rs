@@ -59,7 +59,7 @@ fn later_commands_wait_for_one_of_many_keys_and_for_a_list() {
 }
 
 #[test]
-fn each_command_has_one_reply_after_a_run_of_writes_in_every_kind_of_bucket() {
+fn each_command_has_one_reply_after_a_series_of_writes_in_every_kind_of_bucket() {
     let cluster = Cluster::start(&[1, 1, 1]);
     let mut redis = Redis::to(cluster.addrs[0]);
     for database in [0, 256, 512] {

@@ -1,4 +1,4 @@
-//! An external merge sort for keys: sorted runs are written to temporary files, and then merged.
+//! An external merge sort for keys: sorted chunks are written to temporary files, and then merged.
 //!
 //! Invariant: at most [`MEMORY_BYTES_MAX`] bytes of keys are in memory, and at most
 //! [`MERGE_FAN_IN`] files of each level are open. The files have no names, so they disappear with
@@ -15,7 +15,7 @@ use ringdove_protocol::wire::{KeyInfo, KeyTypes, TypedKey};
 const MEMORY_BYTES_MAX: usize = 32 << 20;
 /// The bytes that are counted for each key in addition to its length.
 const OVERHEAD: usize = 48;
-/// The number of runs that are merged into one run of the next level.
+/// The number of chunks that are merged into one chunk of the next level.
 const MERGE_FAN_IN: usize = 32;
 
 /// A sort key, the key's number of values, and its types. The sort key is the bucket, a zero byte
@@ -29,7 +29,7 @@ pub(super) struct Sorter {
     memory_limit: usize,
     items: Vec<Item>,
     bytes: usize,
-    /// The sorted runs by level. Each run is about as large as a full level below it.
+    /// The sorted chunks by level. Each chunk is about as large as a full level below it.
     levels: Vec<Vec<File>>,
 }
 
@@ -59,8 +59,8 @@ impl Sorter {
             return Ok(());
         }
         self.bytes = 0;
-        let run = write_run(self.items.drain(..).map(Ok))?;
-        self.add_run(0, run)
+        let chunk = write_chunk(self.items.drain(..).map(Ok))?;
+        self.add_chunk(0, chunk)
     }
 
     fn sort(&mut self) {
@@ -69,24 +69,24 @@ impl Sorter {
         self.bytes = self.items.iter().map(|(order, ..)| order.len() + OVERHEAD).sum();
     }
 
-    fn add_run(&mut self, level: usize, run: File) -> io::Result<()> {
+    fn add_chunk(&mut self, level: usize, chunk: File) -> io::Result<()> {
         if self.levels.len() == level {
             self.levels.push(Vec::new());
         }
-        self.levels[level].push(run);
+        self.levels[level].push(chunk);
         if self.levels[level].len() < MERGE_FAN_IN {
             return Ok(());
         }
-        let runs = std::mem::take(&mut self.levels[level]);
-        let merged = write_run(Merged::of(Vec::new(), runs)?.take(self.most))?;
-        self.add_run(level + 1, merged)
+        let chunks = std::mem::take(&mut self.levels[level]);
+        let merged = write_chunk(Merged::of(Vec::new(), chunks)?.take(self.most))?;
+        self.add_chunk(level + 1, merged)
     }
 
     /// Returns the keys, sorted by bucket and key.
     pub(super) fn sorted(mut self) -> io::Result<impl Iterator<Item = io::Result<TypedKey>>> {
         self.sort();
-        let runs = self.levels.into_iter().flatten().collect();
-        Ok(Merged::of(self.items, runs)?.take(self.most).map(|item| item.and_then(line)))
+        let chunks = self.levels.into_iter().flatten().collect();
+        Ok(Merged::of(self.items, chunks)?.take(self.most).map(|item| item.and_then(line)))
     }
 }
 
@@ -98,7 +98,7 @@ fn line((order, siblings, types): Item) -> io::Result<TypedKey> {
 }
 
 /// Writes sorted keys into a temporary file, and rewinds it.
-fn write_run(items: impl Iterator<Item = io::Result<Item>>) -> io::Result<File> {
+fn write_chunk(items: impl Iterator<Item = io::Result<Item>>) -> io::Result<File> {
     let mut file = BufWriter::new(tempfile::tempfile()?);
     for item in items {
         let (order, siblings, types) = item?;
@@ -125,11 +125,11 @@ fn read(file: &mut BufReader<File>) -> io::Result<Option<Item>> {
     Ok(Some((order.into(), u16::from_le_bytes(siblings), KeyTypes(types))))
 }
 
-/// A k-way merge of sorted runs.
+/// A k-way merge of sorted chunks.
 struct Merged {
-    /// The next key of each run, with the run's number.
+    /// The next key of each chunk, with the chunk's number.
     next: BinaryHeap<Reverse<(Item, usize)>>,
-    /// Run 0 is in memory.
+    /// Chunk 0 is in memory.
     memory: std::vec::IntoIter<Item>,
     files: Vec<BufReader<File>>,
 }
@@ -138,16 +138,16 @@ impl Merged {
     fn of(memory: Vec<Item>, files: Vec<File>) -> io::Result<Self> {
         let files: Vec<_> = files.into_iter().map(BufReader::new).collect();
         let mut merged = Merged { next: BinaryHeap::new(), memory: memory.into_iter(), files };
-        (0..=merged.files.len()).try_for_each(|run| merged.advance(run))?;
+        (0..=merged.files.len()).try_for_each(|chunk| merged.advance(chunk))?;
         Ok(merged)
     }
 
-    fn advance(&mut self, run: usize) -> io::Result<()> {
-        let item = match run.checked_sub(1) {
+    fn advance(&mut self, chunk: usize) -> io::Result<()> {
+        let item = match chunk.checked_sub(1) {
             None => self.memory.next(),
             Some(file) => read(&mut self.files[file])?,
         };
-        self.next.extend(item.map(|item| Reverse((item, run))));
+        self.next.extend(item.map(|item| Reverse((item, chunk))));
         Ok(())
     }
 }
@@ -156,8 +156,8 @@ impl Iterator for Merged {
     type Item = io::Result<Item>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let Reverse((item, run)) = self.next.pop()?;
-        Some(self.advance(run).map(|()| item))
+        let Reverse((item, chunk)) = self.next.pop()?;
+        Some(self.advance(chunk).map(|()| item))
     }
 }
 
@@ -185,7 +185,7 @@ mod tests {
         let lines: Vec<TypedKey> = (0..5_000).map(line).collect();
         let mut expected = lines.clone();
         expected.sort();
-        // 5,000 keys in runs of about 20 are 250 files, or 7 of the second level and some others.
+        // 5,000 keys in chunks of about 20 are 250 files, or 7 of the second level and some others.
         let (all, files) = sorted(&lines, usize::MAX, 1_000);
         assert!(all == expected && (8..=2 * MERGE_FAN_IN).contains(&files), "{files} files");
         assert_eq!(sorted(&lines, usize::MAX, MEMORY_BYTES_MAX), (expected.clone(), 0));

@@ -161,7 +161,7 @@ fn commands_of_several_steps_overlap_on_different_keys_also_behind_one_that_wait
 }
 
 #[test]
-fn a_run_of_writes_of_one_key_takes_two_requests() {
+fn a_series_of_writes_of_one_key_takes_two_requests() {
     let mut model = Model::new();
     (0..16).for_each(|value| model.send(&format!("SET k {value}")));
     (0..2).for_each(|_| model.serve(0));
@@ -170,7 +170,7 @@ fn a_run_of_writes_of_one_key_takes_two_requests() {
 }
 
 #[test]
-fn a_bucket_with_history_gets_each_write_of_a_run() {
+fn a_bucket_with_history_gets_each_write_of_a_series() {
     let mut ring = ring_of((1..=3).map(member)).with_all_features();
     let policy = BucketPolicy::default().changed(|it| it.history_ms = Some(60_000));
     ring.policies.set(&"default".parse().expect("a pattern"), Some(policy));

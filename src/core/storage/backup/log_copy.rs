@@ -107,8 +107,8 @@ fn copy(
     scan.must_reach(least);
     let last = snapshot.segments.last().copied();
     for segment in snapshot.expected() {
-        if let Some(run) = removed.before(segment) {
-            scan.skip_removed(run);
+        if let Some(range) = removed.before(segment) {
+            scan.skip_removed(range);
         }
         if Some(segment) == last {
             // The node may still append to the last segment, so it is never linked. It is copied

@@ -17,7 +17,7 @@ use crate::storage::log::batch::{self, ALIGNMENT, BatchError, Header};
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::damage::describe;
 use crate::storage::log::damage::{self, LostBatch};
-use crate::storage::log::removed::RemovedRun;
+use crate::storage::log::removed::RemovedRange;
 use crate::storage::{Batch, LogEnd, StoreError};
 
 /// A damaged location in a data directory.
@@ -104,14 +104,14 @@ impl Scan {
     }
 
     /// Continues after segments that compaction removed. All batches before them were synced.
-    pub(in crate::storage) fn skip_removed(&mut self, run: RemovedRun) {
+    pub(in crate::storage) fn skip_removed(&mut self, range: RemovedRange) {
         let end = if self.unconfirmed.is_empty() { self.end } else { self.whole };
-        if end.last.batch < run.before.batch {
-            self.ends_early(end, run.before.batch);
+        if end.last.batch < range.before.batch {
+            self.ends_early(end, range.before.batch);
         }
         self.unconfirmed.clear();
         (self.gap, self.lacks_segment) = (None, false);
-        self.skip_to(End { last: run.last, segment: run.next, offset: 0 });
+        self.skip_to(End { last: range.last, segment: range.next, offset: 0 });
     }
 
     /// Reports that a segment's file is missing.

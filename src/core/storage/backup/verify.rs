@@ -98,8 +98,8 @@ pub(in crate::storage) fn read(
         if segment < first {
             continue;
         }
-        if let Some(run) = snapshot.start.removed.before(segment) {
-            scan.skip_removed(run);
+        if let Some(range) = snapshot.start.removed.before(segment) {
+            scan.skip_removed(range);
         }
         if snapshot.segments.binary_search(&segment).is_err() {
             scan.missing(segment);
@@ -109,10 +109,12 @@ pub(in crate::storage) fn read(
             Err(why) if why.kind() == ErrorKind::NotFound => {
                 // Compaction removed the segment during the check. That is not damage: its live
                 // values were moved past the end of the snapshot.
-                let run = snapshot.later_start()?.and_then(|start| start.removed.around(segment));
-                let Some(run) = run.filter(|run| run.next <= last) else { return Err(why.into()) };
-                scan.skip_removed(run);
-                first = run.next;
+                let range = snapshot.later_start()?.and_then(|start| start.removed.around(segment));
+                let Some(range) = range.filter(|range| range.next <= last) else {
+                    return Err(why.into());
+                };
+                scan.skip_removed(range);
+                first = range.next;
                 continue;
             }
             read => read?,

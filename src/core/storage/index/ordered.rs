@@ -9,8 +9,8 @@
 //! keeps the load factor near four fifths, and avoids the heap fragmentation that freed tables of
 //! many sizes would cause.
 //!
-//! The hash is not keyed, so anyone can construct keys with nearby tokens, which form long runs of
-//! full cells. The search within a run is exponential to keep such look-ups fast.
+//! The hash is not keyed, so anyone can construct keys with nearby tokens, which form long
+//! sequences of full cells. The search within a sequence is exponential to keep such look-ups fast.
 //!
 //! Invariant: a walk gives the same result as a sorted map. Not here: what is stored for a key
 //! (`entry`).

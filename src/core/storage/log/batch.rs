@@ -179,7 +179,7 @@ pub(in crate::storage) fn read_next<'a>(
 
 /// The chain of batches at the start of a segment that continues the log after `before`. Yields the
 /// offset, header and body of each.
-pub(in crate::storage) fn run(
+pub(in crate::storage) fn chain(
     bytes: &[u8],
     before: LogEnd,
 ) -> impl Iterator<Item = (usize, Header, &[u8])> {

@@ -17,8 +17,8 @@
 //!
 //! 1. The counters that this actor had reached: a varint count, then a slot (u16) and a counter
 //!    (varint) for each.
-//! 2. The removed runs after the first segment (not in format 1): a varint count, then each
-//!    [`RemovedRun`] as u32, u32, u64, u32, u64, u32.
+//! 2. The removed ranges after the first segment (not in format 1): a varint count, then each
+//!    [`RemovedRange`] as u32, u32, u64, u32, u64, u32.
 //! 3. Records (see `record`) with the retired actors, the refused actors, the clocks, the low-water
 //!    marks and the last hint ID.
 //!
@@ -37,7 +37,7 @@ use ringdove_protocol::ring::Slot;
 
 use super::damage::read_file;
 use super::record::Records;
-use super::removed::{RemovedRun, RemovedSegments};
+use super::removed::{RemovedRange, RemovedSegments};
 use crate::storage::LogEnd;
 use crate::storage::files::meta_files::note_file;
 use crate::storage::{Batch, Disk, FileName, MetaFiles, StoreError};
@@ -133,11 +133,11 @@ impl Checkpoint {
             out.put_varint(*counter);
         }
         out.put_varint(removed.inner().len() as u64);
-        for run in removed.inner() {
-            out.put_u32_le(run.from);
-            out.put_u32_le(run.next);
-            run.before.write(&mut out);
-            run.last.write(&mut out);
+        for range in removed.inner() {
+            out.put_u32_le(range.from);
+            out.put_u32_le(range.next);
+            range.before.write(&mut out);
+            range.last.write(&mut out);
         }
         out.extend_from_slice(records);
         out
@@ -159,7 +159,7 @@ impl Checkpoint {
 
     fn fields(reader: &mut Reader<'_>, format: u16) -> Result<Self, Malformed> {
         let (next, last) = (reader.u32_le()?, LogEnd::read(reader)?);
-        let front = RemovedRun { from: 1, next, before: LogEnd::default(), last };
+        let front = RemovedRange { from: 1, next, before: LogEnd::default(), last };
         let (made_after, actor_nonce) = (Batch(reader.u64_le()?), reader.u64_le()?);
         let count = reader.count(3)?;
         let counter = |_| {
@@ -167,10 +167,10 @@ impl Checkpoint {
             Ok((slot, reader.varint()?))
         };
         let reached = (0..count).map(counter).collect::<Result<_, Malformed>>()?;
-        let mut runs = Vec::from_iter((next != 1).then_some(front));
+        let mut ranges = Vec::from_iter((next != 1).then_some(front));
         for _ in 0..if format == 1 { 0 } else { reader.count(32)? } {
             let (from, next) = (reader.u32_le()?, reader.u32_le()?);
-            runs.push(RemovedRun {
+            ranges.push(RemovedRange {
                 from,
                 next,
                 before: LogEnd::read(reader)?,
@@ -178,7 +178,7 @@ impl Checkpoint {
             });
         }
         let removed =
-            RemovedSegments::of(runs).ok_or(Malformed("an invalid list of removed segments"))?;
+            RemovedSegments::of(ranges).ok_or(Malformed("an invalid list of removed segments"))?;
         let records = reader.rest().to_vec();
         let counters = Counters { actor_nonce, reached };
         Ok(Checkpoint { removed, made_after, counters, records })

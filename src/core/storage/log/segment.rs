@@ -163,7 +163,7 @@ impl Segments {
     pub(in crate::storage) fn span(&self, segment: u32) -> SegmentSpan {
         let end = |one: u32| {
             self.get(one)
-                .map_or_else(|| self.removed.around(one).map(|run| run.last), |file| file.end)
+                .map_or_else(|| self.removed.around(one).map(|range| range.last), |file| file.end)
         };
         // A segment can be empty, because a large record skips segments that are too short.
         let before = (1..segment).rev().find_map(end).unwrap_or_default();

@@ -18,23 +18,23 @@ pub(in crate::storage) struct TailCache {
     ring: Vec<u8>,
     /// The position in the ring buffer for the next batch.
     next: usize,
-    /// The runs of bytes that are contiguous both in the log and in the ring buffer, oldest first.
-    /// Adjacent batches are merged, so there are few runs however small the batches are.
-    runs: VecDeque<CachedRun>,
+    /// The extents of bytes that are contiguous both in the log and in the ring buffer, oldest
+    /// first. Adjacent batches are merged, so there are few extents however small the batches are.
+    extents: VecDeque<CachedExtent>,
     /// The capacity in bytes. It is 0 unless the store is configured otherwise.
     most: usize,
 }
 
 #[derive(Debug)]
-struct CachedRun {
+struct CachedExtent {
     segment: u32,
     offset: u32,
     at: usize,
     len: usize,
 }
 
-impl CachedRun {
-    /// The position after the run: its segment, its offset, and its position in the ring buffer.
+impl CachedExtent {
+    /// The position after the extent: its segment, its offset, and its position in the ring buffer.
     fn end(&self) -> (u32, u32, usize) {
         (self.segment, self.offset + self.len as u32, self.at + self.len)
     }
@@ -68,18 +68,19 @@ impl TailCache {
         }
         self.ring.extend_from_slice(beyond);
         self.next = to;
-        match self.runs.back_mut() {
+        match self.extents.back_mut() {
             Some(last) if last.end() == (segment, offset, from) => last.len += len,
-            _ => self.runs.push_back(CachedRun { segment, offset, at: from, len }),
+            _ => self.extents.push_back(CachedExtent { segment, offset, at: from, len }),
         }
     }
 
     /// Evicts the bytes in this part of the ring buffer, which are the oldest.
     fn forget(&mut self, part: Range<usize>) {
-        while let Some(oldest) = self.runs.front_mut().filter(|run| part.contains(&run.at)) {
+        while let Some(oldest) = self.extents.front_mut().filter(|extent| part.contains(&extent.at))
+        {
             let gone = part.end - oldest.at;
             if gone >= oldest.len {
-                self.runs.pop_front();
+                self.extents.pop_front();
             } else {
                 oldest.offset += gone as u32;
                 (oldest.at, oldest.len) = (part.end, oldest.len - gone);
@@ -91,9 +92,9 @@ impl TailCache {
     #[inline]
     pub(in crate::storage) fn bytes_at(&self, pointer: ValuePointer) -> Option<&[u8]> {
         let before =
-            |kept: &CachedRun| (kept.segment, kept.offset) <= (pointer.segment, pointer.offset);
-        let after = self.runs.partition_point(before);
-        let kept = self.runs.get(after.checked_sub(1)?);
+            |kept: &CachedExtent| (kept.segment, kept.offset) <= (pointer.segment, pointer.offset);
+        let after = self.extents.partition_point(before);
+        let kept = self.extents.get(after.checked_sub(1)?);
         let kept = kept.filter(|kept| kept.segment == pointer.segment)?;
         let (from, len) = ((pointer.offset - kept.offset) as usize, pointer.len as usize);
         self.ring[kept.at..kept.at + kept.len].get(from..from + len)
@@ -125,7 +126,7 @@ mod tests {
             let early =
                 ValuePointer { segment: 1, offset: log.len().saturating_sub(700) as u32, len: 1 };
             assert!(tail.bytes_at(early).is_some(), "less than one batch of the ring is unused");
-            assert!(tail.ring.len() <= 1000 && tail.runs.len() <= 2);
+            assert!(tail.ring.len() <= 1000 && tail.extents.len() <= 2);
         }
         tail.push(1, log.len() as u32, &[7; 1001]);
         assert_eq!(

@@ -54,7 +54,7 @@ pub(super) fn resume(
     };
     let removed = &log.start.removed;
     if removed.start().0 > place.segment
-        || removed.inner().iter().any(|run| run.next > place.segment)
+        || removed.inner().iter().any(|range| range.next > place.segment)
     {
         return stale("is older than the last compaction");
     }

@@ -16,7 +16,7 @@ use crate::storage::log::batch::{self, ALIGNMENT, BatchError, Header};
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::damage::{LostBatch, describe};
 use crate::storage::log::record::Records;
-use crate::storage::log::removed::RemovedRun;
+use crate::storage::log::removed::RemovedRange;
 use crate::storage::{Batch, LogEnd, StoreError};
 
 /// The end of the log, as far as it was read, and the reason why it ends there.
@@ -28,7 +28,7 @@ pub(super) struct End {
 
 /// The state of recovery between two segments.
 pub(super) struct LogReader {
-    /// The first segment after the last run of removed segments that was passed.
+    /// The first segment after the last range of removed segments that was passed.
     first: u32,
     pub(super) replay: Replay,
     /// The segment at which reading began if the index came from a manifest, and otherwise 0.
@@ -110,18 +110,18 @@ impl LogReader {
         LogEnd { batch: self.last, link: self.link }
     }
 
-    /// Moves past a run of removed segments.
-    pub(super) fn skip(&mut self, run: RemovedRun) -> Result<(), StoreError> {
-        // Everything before a removed segment was synced, so a log that does not reach the run is
+    /// Moves past a range of removed segments.
+    pub(super) fn skip(&mut self, range: RemovedRange) -> Result<(), StoreError> {
+        // Everything before a removed segment was synced, so a log that does not reach the range is
         // damaged.
-        if self.at_end() != run.before {
+        if self.at_end() != range.before {
             return Err(self.damage("the checkpoint"));
         }
-        self.first = run.next;
-        (self.last, self.link) = (run.last.batch, run.last.link);
-        self.known_synced = self.known_synced.max(run.last.batch);
+        self.first = range.next;
+        (self.last, self.link) = (range.last.batch, range.last.link);
+        self.known_synced = self.known_synced.max(range.last.batch);
         self.maybe_unsynced.clear();
-        self.ends_at(End { segment: run.next, offset: 0, why: BatchError::Nothing });
+        self.ends_at(End { segment: range.next, offset: 0, why: BatchError::Nothing });
         Ok(())
     }
 

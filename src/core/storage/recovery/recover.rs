@@ -182,11 +182,11 @@ pub(super) fn read_all(
     // Reuse one buffer, because the allocator would not return the memory of many to the system.
     let mut bytes = Vec::new();
     for file in segments.all() {
-        if let Some(run) = start.removed.before(file.number) {
-            reading.skip(run)?;
+        if let Some(range) = start.removed.before(file.number) {
+            reading.skip(range)?;
             // Apply the checkpoint again after the last hole. Older records may have undone parts
             // of it, by resetting a slot or by putting a trimmed delete back into the delete log.
-            if start.removed.inner().last() == Some(&run) {
+            if start.removed.inner().last() == Some(&range) {
                 reading.replay.checkpoint(start)?;
             }
         }

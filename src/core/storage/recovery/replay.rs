@@ -17,7 +17,7 @@ use crate::storage::{Batch, HintHead, StoreError, ValuePointer};
 /// The number of records whose index entries are prefetched together.
 const PREFETCH_RECORDS: usize = 32;
 
-/// The reason why a run of records cannot be applied.
+/// The reason why a sequence of records cannot be applied.
 #[derive(Debug)]
 pub(in crate::storage) enum ReplayError {
     /// A record is malformed, or contradicts earlier ones.
@@ -105,7 +105,7 @@ impl Replay {
         let (mut count, mut ahead) = (0, Vec::with_capacity(PREFETCH_RECORDS));
         loop {
             let room = (most - count).min(PREFETCH_RECORDS as u32) as usize;
-            // Collect a run of short records first, so that their cache misses overlap.
+            // Collect a sequence of short records first, so that their cache misses overlap.
             while ahead.len() < room
                 && let Some(short) = records.next_short()
             {
@@ -144,7 +144,7 @@ impl Replay {
         Ok(true)
     }
 
-    /// Applies and drains a run of short records, after prefetching their index entries.
+    /// Applies and drains a sequence of short records, after prefetching their index entries.
     fn apply_short_records(&mut self, records: &mut Vec<(ShortRecord<'_>, ValuePointer)>) {
         let mut tokens = [Token(0); PREFETCH_RECORDS];
         for (token, (short, _)) in tokens.iter_mut().zip(records.iter()) {

@@ -37,8 +37,8 @@ impl TailRepair {
         let mut touched: Vec<&str> = Vec::new();
         // Write these batches again, because an fsync alone is not enough: after a failed fsync the
         // kernel may keep their pages cached and marked clean.
-        for run in self.maybe_unsynced.chunk_by(|a, b| a.segment == b.segment) {
-            let (first, last) = (&run[0], &run[run.len() - 1]);
+        for batches in self.maybe_unsynced.chunk_by(|a, b| a.segment == b.segment) {
+            let (first, last) = (&batches[0], &batches[batches.len() - 1]);
             let (from, len) = (first.bytes.start, last.bytes.end - first.bytes.start);
             let bytes = disk.read_now(name(first), from as u64, len as u32)?;
             disk.write(name(first), from as u64, &bytes)?;

@@ -92,8 +92,8 @@ fn dump_note(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
             counters.reached.len(),
             counters.actor_nonce
         )?;
-        for run in removed.inner() {
-            let (from, to, batch) = (run.from, run.next - 1, run.last.batch.0);
+        for range in removed.inner() {
+            let (from, to, batch) = (range.from, range.next - 1, range.last.batch.0);
             writeln!(out, "  removed: segments {from} to {to}, up to batch {batch}")?;
         }
         start.records().collect()

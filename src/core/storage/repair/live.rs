@@ -106,7 +106,7 @@ impl Store {
             let bytes = self.disk_mut().read_now(&name, 0, len)?;
             let span = self.segments.span(segment);
             let (mut last, mut offset) = (span.before, 0);
-            for (at, header, body) in batch::run(&bytes, last) {
+            for (at, header, body) in batch::chain(&bytes, last) {
                 // These batches were written here, or checked when the log was opened: all their
                 // records are valid.
                 let records = Records::new(body, segment, (at + HEADER_BYTES) as u32);

@@ -40,7 +40,7 @@ use crate::storage::log::batch::{self, ALIGNMENT, BatchError};
 use crate::storage::log::checkpoint::Checkpoint;
 use crate::storage::log::damage::SECTOR_BYTES;
 use crate::storage::log::record::{self, BadRecord, Record, Records};
-use crate::storage::log::removed::{RemovedRun, RemovedSegments};
+use crate::storage::log::removed::{RemovedRange, RemovedSegments};
 use crate::storage::log::segment::LEN_MIN;
 use crate::storage::{
     Batch, Body, Disk, HintHead, HintId, IndexOptions, LogEnd, Options, RangeContext, Store,
@@ -167,10 +167,10 @@ pub fn salvage(
 /// directory name of the damaged one, and no path must lead first to damage and then to good data.
 fn begin_after(into: &mut dyn Disk, last: u32, options: Options) -> Result<(), StoreError> {
     let empty = LogEnd::default();
-    let run = RemovedRun { from: 1, next: last.saturating_add(1), before: empty, last: empty };
+    let range = RemovedRange { from: 1, next: last.saturating_add(1), before: empty, last: empty };
     // A log without segments has no names to avoid.
-    let Some(removed) = RemovedSegments::of(vec![run]) else { return Ok(()) };
-    into.create(&file_name(run.next), LEN_MIN.min(options.segment_bytes).into())?;
+    let Some(removed) = RemovedSegments::of(vec![range]) else { return Ok(()) };
+    into.create(&file_name(range.next), LEN_MIN.min(options.segment_bytes).into())?;
     let checkpoint = Checkpoint { removed, ..Checkpoint::default() };
     Ok(into.trim_handle(checkpoint.files(), Vec::new()).make()?)
 }
@@ -188,10 +188,10 @@ fn read(
     // Leftover segments are ignored, as in recovery: their live data were moved.
     segments.retain(|segment| !start.removed.contains(*segment));
     segments.sort_unstable();
-    let mut runs = start.removed.inner().iter().peekable();
+    let mut ranges = start.removed.inner().iter().peekable();
     for segment in segments {
-        while let Some(run) = runs.next_if(|run| run.from < segment) {
-            pieces.skip(run);
+        while let Some(range) = ranges.next_if(|range| range.from < segment) {
+            pieces.skip(range);
         }
         let bytes = read_skipping_errors(from, segment)?;
         pieces.segment(segment, &bytes)?;
@@ -241,15 +241,15 @@ impl SalvageState {
     }
 
     /// Continues after segments that compaction removed.
-    fn skip(&mut self, run: &RemovedRun) {
-        if (self.last, self.link) != (run.before.batch, run.before.link) {
+    fn skip(&mut self, range: &RemovedRange) {
+        if (self.last, self.link) != (range.before.batch, range.before.link) {
             self.gap();
         }
         // The removed segments may have held newer records of any key so far. Bind the keys to the
         // present clocks, in case a gap swallows the rewritten records.
         self.doubted.extend(self.fresh.iter().cloned());
         self.bind_to_clocks();
-        (self.last, self.link) = (run.last.batch, run.last.link);
+        (self.last, self.link) = (range.last.batch, range.last.link);
         self.broken_tail = false;
     }
 

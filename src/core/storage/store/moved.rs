@@ -17,7 +17,7 @@ type LogOffset = (u32, u32);
 #[derive(Debug, Default)]
 pub(in crate::storage) struct MovedRanges {
     /// Maps the first byte of each range to its end offset in the same segment.
-    runs: BTreeMap<LogOffset, u32>,
+    ranges: BTreeMap<LogOffset, u32>,
     /// The first byte of the latest range, and the end of the staged data when it was last
     /// extended.
     last: Option<(LogOffset, LogOffset)>,
@@ -40,26 +40,27 @@ impl MovedRanges {
             match self.last.filter(|_| all) {
                 // Nothing else was staged in between, so extend the range, which keeps the map
                 // small.
-                Some((run, ended)) if ended == before && run.0 == pointer.segment => {
-                    self.runs.insert(run, end);
+                Some((range, ended)) if ended == before && range.0 == pointer.segment => {
+                    self.ranges.insert(range, end);
                 }
                 _ => {
-                    self.runs.insert(at, end);
+                    self.ranges.insert(at, end);
                     self.last = Some((at, before));
                 }
             }
         }
-        self.last = self.last.filter(|_| all).map(|(run, _)| (run, after));
+        self.last = self.last.filter(|_| all).map(|(range, _)| (range, after));
     }
 
     /// Whether the value at this pointer is in one of the ranges.
     pub(in crate::storage) fn contains(&self, pointer: ValuePointer) -> bool {
-        let run = self.runs.range(..=(pointer.segment, pointer.offset)).next_back();
-        run.is_some_and(|((segment, _), end)| *segment == pointer.segment && pointer.offset < *end)
+        let range = self.ranges.range(..=(pointer.segment, pointer.offset)).next_back();
+        range
+            .is_some_and(|((segment, _), end)| *segment == pointer.segment && pointer.offset < *end)
     }
 
     /// Forgets the ranges in segments that were removed.
     pub(in crate::storage) fn removed(&mut self, gone: &VictimSegments) {
-        self.runs.retain(|(segment, _), _| !gone.has(*segment));
+        self.ranges.retain(|(segment, _), _| !gone.has(*segment));
     }
 }

@@ -88,16 +88,19 @@ pub(super) async fn import_redis(
     })
     .await?;
     source.warnings.iter().for_each(|warning| output.note(warning));
-    let mut run =
-        Run { report: Report::new(mode, calls), bar: progress(source.keys(), output), output };
-    let ended = match (run.all_keys(source, &target, args.pace.in_flight).await, &target) {
-        (Ok(source), Target::Verify(cluster)) => run.find_extra_keys(source, &cluster.client).await,
+    let mut job = ImportJob {
+        report: Report::new(mode, calls),
+        bar: progress(source.keys(), output),
+        output,
+    };
+    let ended = match (job.all_keys(source, &target, args.pace.in_flight).await, &target) {
+        (Ok(source), Target::Verify(cluster)) => job.find_extra_keys(source, &cluster.client).await,
         (ended, _) => ended.map(drop),
     };
-    run.bar.finish_and_clear();
-    run.report.seconds = began.elapsed().as_secs_f64();
-    run.report.print(run.output);
-    ended.map(|()| run.report.exit()).map_err(|mut error| {
+    job.bar.finish_and_clear();
+    job.report.seconds = began.elapsed().as_secs_f64();
+    job.report.print(job.output);
+    ended.map(|()| job.report.exit()).map_err(|mut error| {
         error.state = match mode {
             Mode::Copy => "not all keys are copied; the same command can be run again",
             Mode::DryRun | Mode::Verify => "not all keys were looked at; nothing was changed",
@@ -144,13 +147,13 @@ async fn target_of(common: &Common, args: &ImportArgs) -> Result<Target, CliErro
 }
 
 /// A command in progress.
-struct Run<'a> {
+struct ImportJob<'a> {
     report: Report,
     bar: ProgressBar,
     output: &'a mut Output,
 }
 
-impl Run<'_> {
+impl ImportJob<'_> {
     fn count(&mut self, key: KeyOutcome) {
         self.bar.inc(1);
         if let Some(line) = self.report.add(key, self.output.format) {

@@ -12,8 +12,8 @@
 //! ```
 //!
 //! Invariant: keeping one side of the block, and removing the markers, gives that sibling again. A
-//! line of a sibling is never taken for a marker, because markers are longer than any run of the
-//! same characters at the start of a line. Not here: the file and the editor (`editor`).
+//! line of a sibling is never taken for a marker, because markers are longer than any sequence of
+//! the same characters at the start of a line. Not here: the file and the editor (`editor`).
 
 use std::borrow::Cow;
 
@@ -59,7 +59,7 @@ impl Blocks {
     /// known.
     pub(super) fn of(sides: &[Side<'_>], base: Option<Side<'_>>) -> Blocks {
         let texts = || sides.iter().chain(&base).map(|side| side.text);
-        let longest = texts().flat_map(str::lines).map(run_at_front).max().unwrap_or(0);
+        let longest = texts().flat_map(str::lines).map(marker_length).max().unwrap_or(0);
         let mark = MARK_LEN.max(longest + 1);
         let lines: Vec<Vec<&str>> =
             texts().map(|text| text.split_inclusive('\n').collect()).collect();
@@ -114,7 +114,7 @@ impl Blocks {
         if saved.trim().is_empty() {
             return Edited::Empty;
         }
-        if let Some(line) = saved.lines().position(|line| run_at_front(line) == self.mark) {
+        if let Some(line) = saved.lines().position(|line| marker_length(line) == self.mark) {
             return Edited::Marker(line + 1);
         }
         let value = match saved.strip_suffix('\n') {
@@ -125,8 +125,8 @@ impl Blocks {
     }
 }
 
-/// The length of the run of one marker character at the start of a line.
-fn run_at_front(line: &str) -> usize {
+/// The length of the sequence of one marker character at the start of a line.
+fn marker_length(line: &str) -> usize {
     match line.chars().next() {
         Some(first) if MARKS.contains(&first) => line.chars().take_while(|c| *c == first).count(),
         _ => 0,
@@ -203,7 +203,7 @@ mod tests {
     fn picked(text: &str, mark: usize, side: usize, sides: usize, base: bool) -> String {
         let (mut part, mut left) = (None, String::new());
         for line in text.split_inclusive('\n') {
-            if run_at_front(line) == mark {
+            if marker_length(line) == mark {
                 part = match (line.chars().next(), part) {
                     (Some('<'), None) => Some(0),
                     (Some('|'), Some(0)) => Some(sides),
