@@ -25,9 +25,9 @@ pub(super) fn sha1_hex(bytes: &[u8]) -> String {
     Sha1::from(bytes).digest().to_string()
 }
 
-/// What the functions of a Lua state know about its current run.
+/// What the functions of a Lua state know about its current invocation.
 #[derive(Debug)]
-pub(super) struct Run {
+pub(super) struct Invocation {
     pub(super) meter: Meter,
     /// The state of `math.random`.
     random: Cell<u64>,
@@ -35,12 +35,12 @@ pub(super) struct Run {
     pub(super) line: Cell<Option<usize>>,
 }
 
-impl Run {
+impl Invocation {
     pub(super) fn new(budget: ScriptBudget) -> Self {
-        Run { meter: Meter::start(budget), random: Cell::default(), line: Cell::default() }
+        Invocation { meter: Meter::start(budget), random: Cell::default(), line: Cell::default() }
     }
 
-    /// Forgets the previous run.
+    /// Forgets the previous invocation.
     pub(super) fn begin(&self, budget: ScriptBudget) {
         self.meter.restart(budget);
         self.random.set(rand::random());
@@ -51,69 +51,75 @@ impl Run {
 /// Makes a function that lasts as long as its Lua state.
 fn function<A: FromLuaMulti, R: IntoLuaMulti>(
     lua: &Lua,
-    run: &Rc<Run>,
-    body: impl Fn(&Lua, &Run, A) -> mlua::Result<R> + 'static,
+    invocation: &Rc<Invocation>,
+    body: impl Fn(&Lua, &Invocation, A) -> mlua::Result<R> + 'static,
 ) -> mlua::Result<Function> {
-    let run = Rc::clone(run);
-    lua.create_function(move |lua, arguments| body(lua, &run, arguments))
+    let invocation = Rc::clone(invocation);
+    lua.create_function(move |lua, arguments| body(lua, &invocation, arguments))
 }
 
 /// The table that `sandbox.lua` is called with.
-pub(super) fn host(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
-    let search = function(lua, run, |lua, Run { meter, .. }, (subject, pattern, from, usage)| {
-        Strings { lua, meter }.search(subject, pattern, from, usage)
+pub(super) fn host(lua: &Lua, invocation: &Rc<Invocation>) -> mlua::Result<Table> {
+    let search = function(lua, invocation, |lua, it, (subject, pattern, from, usage)| {
+        Strings { lua, meter: &it.meter }.search(subject, pattern, from, usage)
     })?;
-    let substitute =
-        function(lua, run, |lua, Run { meter, .. }, (subject, pattern, with, most)| {
-            Strings { lua, meter }.substitute(subject, pattern, with, most)
-        })?;
-    let repeat = function(lua, run, |lua, Run { meter, .. }, (part, count)| {
-        Strings { lua, meter }.repeat(part, count)
+    let substitute = function(lua, invocation, |lua, it, (subject, pattern, with, most)| {
+        Strings { lua, meter: &it.meter }.substitute(subject, pattern, with, most)
     })?;
-    let error_line =
-        function(lua, run, |lua, Run { meter, .. }, text| Strings { lua, meter }.error_line(text))?;
-    let fail = function(lua, run, |lua, run, (text, name): (Value, Option<String>)| {
-        run.meter.check_caught(&text)?;
+    let repeat = function(lua, invocation, |lua, it, (part, count)| {
+        Strings { lua, meter: &it.meter }.repeat(part, count)
+    })?;
+    let error_line = function(lua, invocation, |lua, it, text| {
+        Strings { lua, meter: &it.meter }.error_line(text)
+    })?;
+    let fail = function(lua, invocation, |lua, it, (text, name): (Value, Option<String>)| {
+        it.meter.check_caught(&text)?;
         let text = lua.coerce_string(text)?.map(|text| text.to_string_lossy());
         Err::<(), _>(of_function(lua, &text.unwrap_or_default(), &name.unwrap_or_default()))
     })?;
-    let note_refusal = function(lua, run, |_, run, ()| {
-        run.meter.note_refusal();
+    let note_refusal = function(lua, invocation, |_, it, ()| {
+        it.meter.note_refusal();
         Ok(())
     })?;
     lua.create_table_from([
-        ("sha1hex", function(lua, run, |lua, run, all| sha1hex(lua, &run.meter, all))?),
-        ("caught", function(lua, run, |lua, run, error| caught(lua, &run.meter, error))?),
-        ("random", function(lua, run, |_, run, seed| Ok(random(&run.random, seed)))?),
+        ("sha1hex", function(lua, invocation, |lua, it, all| sha1hex(lua, &it.meter, all))?),
+        ("caught", function(lua, invocation, |lua, it, error| caught(lua, &it.meter, error))?),
+        ("random", function(lua, invocation, |_, it, seed| Ok(random(&it.random, seed)))?),
         ("search", search),
         (
             "encode",
-            function(lua, run, |lua, run, value: Value| json::encode(lua, &run.meter, &value))?,
+            function(lua, invocation, |lua, it, value: Value| {
+                json::encode(lua, &it.meter, &value)
+            })?,
         ),
         (
             "decode",
-            function(lua, run, |lua, run, text: mlua::BorrowedBytes| {
-                json::decode(lua, &run.meter, &text)
+            function(lua, invocation, |lua, it, text: mlua::BorrowedBytes| {
+                json::decode(lua, &it.meter, &text)
             })?,
         ),
         (
             "pack",
-            function(lua, run, |lua, run, (values, count): (Table, usize)| {
-                msgpack::pack(lua, &run.meter, &values, count)
+            function(lua, invocation, |lua, it, (values, count): (Table, usize)| {
+                msgpack::pack(lua, &it.meter, &values, count)
             })?,
         ),
         (
             "unpack",
-            function(lua, run, |lua, run, (bytes, offset): (mlua::BorrowedBytes, usize)| {
-                msgpack::unpack(lua, &run.meter, &bytes, offset)
+            function(lua, invocation, |lua, it, (bytes, offset): (mlua::BorrowedBytes, usize)| {
+                msgpack::unpack(lua, &it.meter, &bytes, offset)
             })?,
         ),
-        ("null", function(lua, run, |_, _, ()| Ok(Value::NULL))?),
+        ("null", function(lua, invocation, |_, _, ()| Ok(Value::NULL))?),
         (
             "bits",
-            function(lua, run, |_, _, (name, one, other): (mlua::BorrowedStr, f64, f64)| {
-                Ok(bits(&name, one, other))
-            })?,
+            function(
+                lua,
+                invocation,
+                |_, _, (name, one, other): (mlua::BorrowedStr, f64, f64)| {
+                    Ok(bits(&name, one, other))
+                },
+            )?,
         ),
         ("substitute", substitute),
         ("rep", repeat),
@@ -124,15 +130,15 @@ pub(super) fn host(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Table> {
 }
 
 /// The handler of a script's errors, which notes their line.
-pub(super) fn note_line(lua: &Lua, run: &Rc<Run>) -> mlua::Result<Function> {
-    function(lua, run, |lua, run, error: Value| {
-        run.line.set(script_line(lua));
+pub(super) fn note_line(lua: &Lua, invocation: &Rc<Invocation>) -> mlua::Result<Function> {
+    function(lua, invocation, |lua, it, error: Value| {
+        it.line.set(script_line(lua));
         Ok(error)
     })
 }
 
-/// `redis.call` and `redis.pcall`, which last for one run. If they are `packed`, they take their
-/// arguments as a table and its length.
+/// `redis.call` and `redis.pcall`, which last for one invocation. If they are `packed`, they take
+/// their arguments as a table and its length.
 pub(super) fn commands<'scope>(
     scope: &'scope Scope<'scope, '_>,
     meter: &'scope Meter,

@@ -50,7 +50,7 @@ impl Meter {
         }
     }
 
-    /// Begins another run.
+    /// Begins another invocation.
     pub(super) fn restart(&self, budget: ScriptBudget) {
         self.steps.set(budget.steps);
         self.reply_bytes.set(budget.reply_bytes);

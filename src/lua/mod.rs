@@ -3,10 +3,10 @@
 //! `sandbox.lua` chooses what a script can name, and replaces the library functions that could run
 //! for long without an instruction. `meter` counts steps and time, `patterns` matches strings step
 //! by step, `library`, `json` and `strings` have the functions that are written in Rust, and `values`
-//! converts replies. `states` keeps a sandbox for the next run.
+//! converts replies. `states` keeps a sandbox for the next invocation.
 //!
-//! Invariant: no run can see or change what another has left, and a script that is beyond a limit
-//! cannot catch that error. Not here: what its commands do (`resp`).
+//! Invariant: no invocation can see or change what another has left, and a script that is beyond a
+//! limit cannot catch that error. Not here: what its commands do (`resp`).
 
 mod decoder;
 mod errors;
@@ -75,8 +75,8 @@ impl Interpreter for Lua51 {
     ) -> Result<ScriptValue, ScriptFailure> {
         // Building a sandbox can only fail for lack of memory.
         let sandbox = Sandbox::take(program.bucket, *budget).map_err(|_| ScriptFailure::Memory)?;
-        let run = Rc::clone(&sandbox.run);
-        let meter = &run.meter;
+        let invocation = Rc::clone(&sandbox.invocation);
+        let meter = &invocation.meter;
         let ended =
             meter.take(START_STEPS).and_then(|()| self.run_metered(&sandbox, program, call));
         *budget = meter.left();
@@ -106,18 +106,18 @@ impl Interpreter for Lua51 {
 impl Lua51 {
     fn run_metered(
         &self,
-        Sandbox { lua, globals, begin_run, note_line, run, .. }: &Sandbox,
+        Sandbox { lua, globals, begin_invocation, note_line, invocation, .. }: &Sandbox,
         program: Program<'_>,
         call: &mut RedisCall<'_>,
     ) -> mlua::Result<ScriptValue> {
         let xpcall: Function = lua.globals().raw_get("xpcall")?;
         let call = RefCell::new(call);
-        let meter = &run.meter;
+        let meter = &invocation.meter;
         // Rust can hold fewer strings of Lua at once than `unpack` can give. Other scripts are spared
         // the wrapper that packs them, because it hides the line of a tail call.
         let packs = program.source.windows(6).any(|it| it == b"unpack");
         let ended: Result<(bool, Value), String> = lua.scope(|scope| {
-            begin_run.call::<()>(library::commands(scope, meter, &call, packs)?)?;
+            begin_invocation.call::<()>(library::commands(scope, meter, &call, packs)?)?;
             let script = match compile(lua, meter, program.source) {
                 Ok(script) => script,
                 Err(error) => return Ok(Err(errors::of_compiler(&error))),
@@ -126,10 +126,10 @@ impl Lua51 {
             globals.raw_set("KEYS", values::strings(lua, meter, program.keys)?)?;
             globals.raw_set("ARGV", values::strings(lua, meter, program.arguments)?)?;
             lua.gc_restart();
-            let run = Rc::clone(run);
+            let invocation = Rc::clone(invocation);
             lua.set_global_hook(
                 HookTriggers::new().every_nth_instruction(HOOK_STEPS),
-                move |_, _| run.meter.take(HOOK_STEPS.into()).map(|()| VmState::Continue),
+                move |_, _| invocation.meter.take(HOOK_STEPS.into()).map(|()| VmState::Continue),
             )?;
             xpcall.call((script, note_line)).map(Ok)
         })?;
@@ -140,7 +140,7 @@ impl Lua51 {
         };
         meter.check_caught(&value)?;
         let (error, digest) = (errors::raised(&value)?, self.digest(program.source));
-        let place = run.line.get().map(|line| format!(", on @{SCRIPT_NAME}:{line}"));
+        let place = invocation.line.get().map(|line| format!(", on @{SCRIPT_NAME}:{line}"));
         let error = format!("{error} script: {digest}{}.", place.unwrap_or_default());
         meter.take_reply(error.len())?;
         Ok(ScriptValue::Error(error))

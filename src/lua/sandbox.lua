@@ -1,5 +1,5 @@
--- Builds the environment of scripts. It serves many runs, so a script must be able to change nothing
--- in it that `begin_run` does not reset.
+-- Builds the environment of scripts. It serves many invocations, so a script must be able to change
+-- nothing in it that `begin_invocation` does not reset.
 --
 -- The limits are checked between instructions. So each function of Lua's library that could run for
 -- long without one is replaced by one that works in pieces. Others are replaced because the tables
@@ -159,7 +159,7 @@ local function collect_all()
   collect(2 ^ 32)
 end
 
--- The collector's figures must say nothing about earlier runs.
+-- The collector's figures must say nothing about earlier invocations.
 local function collect_old_garbage()
   if has_old_garbage then collect_all() end
   has_old_garbage = false
@@ -564,10 +564,10 @@ local function packing(call)
   return function(...) return (call({ ... }, select("#", ...))) end
 end
 
-local function begin_run(call, protected_call, packs)
+local function begin_invocation(call, protected_call, packs)
   if packs then call, protected_call = packing(call), packing(protected_call) end
   redis.call, redis.pcall = call, protected_call
   pace, has_old_garbage = { setpause = 200, setstepmul = 200 }, true
 end
 
-return globals, begin_run
+return globals, begin_invocation

@@ -1,5 +1,5 @@
-//! The Lua states that a thread keeps between runs, because building a sandbox costs several times
-//! as much as a short script.
+//! The Lua states that a thread keeps between invocations, because building a sandbox costs several
+//! times as much as a short script.
 //!
 //! Invariant: a state serves one bucket, and a kept one has little garbage and nothing else of its
 //! runs. Not here: what keeps a script from changing the sandbox or measuring that garbage
@@ -13,7 +13,7 @@ use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, LuaOptions, StdLib, Table, Value};
 use ringdove_protocol::wire::{SCRIPT_MEMORY_MAX, ScriptBudget};
 
-use super::library::{self, Run};
+use super::library::{self, Invocation};
 
 /// The most buckets for which a thread keeps a state.
 const KEPT_MAX: usize = 8;
@@ -32,10 +32,10 @@ thread_local! {
 pub(super) struct Sandbox {
     /// The table behind the `_G` of scripts.
     pub(super) globals: Table,
-    /// Takes [`library::commands`], and resets what the previous run may have changed.
-    pub(super) begin_run: Function,
+    /// Takes [`library::commands`], and resets what the previous invocation may have changed.
+    pub(super) begin_invocation: Function,
     pub(super) note_line: Function,
-    pub(super) run: Rc<Run>,
+    pub(super) invocation: Rc<Invocation>,
     pub(super) lua: Lua,
     bucket: String,
     bytes_when_new: usize,
@@ -64,27 +64,36 @@ fn load_sandbox(lua: &Lua) -> mlua::Result<Function> {
 
 impl Sandbox {
     /// Takes this thread's state for a bucket, or builds one. Its collector is stopped. The time of
-    /// the run begins afterwards, so that no script counts as slow because its state is new.
+    /// the invocation begins afterwards, so that no script counts as slow because its state is new.
     pub(super) fn take(bucket: &str, budget: ScriptBudget) -> mlua::Result<Self> {
         let kept = KEPT.with_borrow_mut(|kept| {
             kept.iter().position(|it| it.bucket == bucket).map(|at| kept.remove(at))
         });
         let sandbox = kept.map_or_else(|| Sandbox::new(bucket, budget), Ok)?;
-        sandbox.run.begin(budget);
+        sandbox.invocation.begin(budget);
         Ok(sandbox)
     }
 
     fn new(bucket: &str, budget: ScriptBudget) -> mlua::Result<Self> {
         let lua = new_state(StdLib::STRING | StdLib::TABLE | StdLib::MATH)?;
-        let run = Rc::new(Run::new(budget));
-        let (globals, begin_run) = load_sandbox(&lua)?.call(library::host(&lua, &run)?)?;
-        let note_line = library::note_line(&lua, &run)?;
+        let invocation = Rc::new(Invocation::new(budget));
+        let (globals, begin_invocation) =
+            load_sandbox(&lua)?.call(library::host(&lua, &invocation)?)?;
+        let note_line = library::note_line(&lua, &invocation)?;
         let bytes_when_new = lua.used_memory();
         let bucket = bucket.to_owned();
-        Ok(Sandbox { globals, begin_run, note_line, run, lua, bucket, bytes_when_new })
+        Ok(Sandbox {
+            globals,
+            begin_invocation,
+            note_line,
+            invocation,
+            lua,
+            bucket,
+            bytes_when_new,
+        })
     }
 
-    /// Keeps the state for the next run in its bucket, unless it cannot be cleaned.
+    /// Keeps the state for the next invocation in its bucket, unless it cannot be cleaned.
     pub(super) fn keep(self) {
         if !self.clean().is_ok_and(|is_small| is_small) {
             return;
@@ -97,7 +106,8 @@ impl Sandbox {
         });
     }
 
-    /// Removes what a run has left, and returns whether the state is small enough to be kept.
+    /// Removes what an invocation has left, and returns whether the state is small enough to be
+    /// kept.
     fn clean(&self) -> mlua::Result<bool> {
         self.lua.remove_hook();
         self.lua.remove_global_hook();

@@ -13,7 +13,7 @@ use super::patterns::{self, Capture, Failure, Found, Mode};
 const SPECIAL: &[u8] = b"^$*+?.([%-";
 const UNFINISHED: &str = "unfinished capture";
 
-/// The string functions of one run.
+/// The string functions of one invocation.
 #[derive(Clone, Copy)]
 pub(super) struct Strings<'a> {
     pub(super) lua: &'a Lua,

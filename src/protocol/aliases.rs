@@ -117,9 +117,9 @@ macro_rules! released_names {
             PartitionInfo as PartitionShown, PlanInfo as PlanShown, ProposedChange as Proposed,
             PutRef as UsualPut, RecoveryState as Recovering, ReplicaInfo as ReplicaShown,
             RetiredDotsReport as Closing, RetiredDotsRequest as ClosingWanted,
-            RingInfo as RingShown, SeenSubtotal as SeenRun, SiblingInfo as SiblingLine,
-            StoreReason as Reason, StoreRef as UsualStore, ValueInfo as ValueShown,
-            ValuePreview as Glimpse,
+            RingInfo as RingShown, ScriptInvocation as ScriptRun, SeenSubtotal as SeenRun,
+            SiblingInfo as SiblingLine, StoreReason as Reason, StoreRef as UsualStore,
+            ValueInfo as ValueShown, ValuePreview as Glimpse,
         };
     };
     (wire::control) => {

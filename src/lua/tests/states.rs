@@ -1,4 +1,4 @@
-//! A Lua state serves many runs, and none of them can tell.
+//! A Lua state serves many invocations, and none of them can tell.
 
 use ringdove_core::resp::{Interpreter, Program};
 use ringdove_protocol::wire::{ScriptBudget, ScriptFailure};
@@ -64,7 +64,7 @@ fn a_kept_state_looks_like_a_new_one_whatever_a_script_has_tried() {
 }
 
 #[test]
-fn the_memory_of_a_run_is_freed_before_the_next() {
+fn the_memory_of_an_invocation_is_freed_before_the_next() {
     let kibibytes = || match run_in("default", "return gcinfo()", b"") {
         Ok(Integer(kibibytes)) => kibibytes,
         other => panic!("{other:?}"),

@@ -107,7 +107,7 @@ pub use requests::write::{BadWriter, Ttl, Write};
 pub use scripts::script::{
     MESSAGES_BYTES_MAX, SCRIPT_BYTES_MAX, SCRIPT_MEMORY_MAX, Script, ScriptBudget, ScriptFailure,
 };
-pub use scripts::script_engine::{RunCommand, ScriptEngine, ScriptReply, ScriptRun};
+pub use scripts::script_engine::{RunCommand, ScriptEngine, ScriptInvocation, ScriptReply};
 pub use scripts::script_share::ScriptShare;
 pub use serial::lease::{LeaseCommand, LeaseInfo, StoredLease};
 pub use serial::list::{End, ListCommand, Sources};

@@ -147,10 +147,10 @@ mod wire {
         PROTOCOL_LIFETIMES, PROTOCOL_MAX, PROTOCOL_MIN, PROTOCOL_NAMES, Page, Part, PartitionShown,
         Pass, PeerMessage, PlanShown, PlannedLink, PlannedMember, Proposed, Purpose, Put, PutReply,
         Question, Reason, Recovering, Refusal, Refused, ReplicaShown, RingMember, RingShown,
-        SeenRun, SiblingLine, SiblingList, SlotHashes, Source, Status, Store, Summary, SyncPage,
-        Usual, UsualFetch, UsualFetched, UsualGet, UsualPut, UsualStore, ValueShown, Way, Welcome,
-        WireError, check_writer, decode, encode, encode_for, is_failure, is_intact, peek, seal,
-        slot_of, split, split_raw, ttl_of, with_ttl, writer_of,
+        ScriptRun, SeenRun, SiblingLine, SiblingList, SlotHashes, Source, Status, Store, Summary,
+        SyncPage, Usual, UsualFetch, UsualFetched, UsualGet, UsualPut, UsualStore, ValueShown, Way,
+        Welcome, WireError, check_writer, decode, encode, encode_for, is_failure, is_intact, peek,
+        seal, slot_of, split, split_raw, ttl_of, with_ttl, writer_of,
     };
 }
 

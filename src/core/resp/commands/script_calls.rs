@@ -10,7 +10,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::wire::{
     CommandError, CommandResult, MESSAGES_BYTES_MAX, RunCommand, SCRIPT_MEMORY_MAX, Script,
-    ScriptBudget, ScriptEngine, ScriptFailure, ScriptReply, ScriptRun,
+    ScriptBudget, ScriptEngine, ScriptFailure, ScriptInvocation, ScriptReply,
 };
 
 use super::scripts::is_script;
@@ -30,11 +30,11 @@ const MESSAGE_OVERHEAD: usize = 32;
 impl ScriptEngine for Scripts {
     fn run(
         &self,
-        run: ScriptRun<'_>,
+        invocation: ScriptInvocation<'_>,
         budget: &mut ScriptBudget,
         run_command: &mut RunCommand<'_>,
     ) -> Result<ScriptReply, ScriptFailure> {
-        let ScriptRun { script, key, keys, now_ms } = run;
+        let ScriptInvocation { script, key, keys, now_ms } = invocation;
         let mut settings = Settings {
             bucket: key.bucket().to_owned(),
             now_ms,
@@ -55,7 +55,7 @@ impl ScriptEngine for Scripts {
             if let [name, channel, message] = &arguments[..]
                 && name.eq_ignore_ascii_case(b"PUBLISH")
             {
-                return outbox.publish(run, channel, message);
+                return outbox.publish(invocation, channel, message);
             }
             let value = match plan(script, key, &mut settings, &arguments) {
                 Ok(plan) => run_plan(plan, &settings, &mut |key, command| {
@@ -92,11 +92,11 @@ impl Outbox {
     /// `PUBLISH`. Its reply is 0, because nobody has got the message yet.
     fn publish(
         &mut self,
-        run: ScriptRun<'_>,
+        invocation: ScriptInvocation<'_>,
         channel: &Bytes,
         message: &Bytes,
     ) -> Result<ScriptValue, ScriptFailure> {
-        if run.keys.is_none() {
+        if invocation.keys.is_none() {
             return Ok(refusal(ScriptValue::of(Reply::error(
                 "PUBLISH is not allowed from script until all nodes are upgraded",
             ))));

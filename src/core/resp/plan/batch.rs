@@ -18,7 +18,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::Command;
 
 use super::call::{Call, Combine, PlanResult};
-use super::run::Run;
+use super::run::CallSequence;
 use crate::resp::multi::is_among;
 use crate::resp::parse::Arguments;
 use crate::resp::reply::Reply;
@@ -151,16 +151,20 @@ impl Batch {
             if self.translating.is_none()
                 && let Some(Part { calls, places }) = self.parts.pop_front()
             {
-                let run = if self.is_transaction { Run::of_transaction } else { Run::of };
-                return run(calls).then(settings, move |run, settings| {
+                let of = if self.is_transaction {
+                    CallSequence::of_transaction
+                } else {
+                    CallSequence::of
+                };
+                return of(calls).then(settings, move |sequence, settings| {
                     // The refusal may be about one of the commands, and must not hit the others.
-                    let code = run.failure.as_ref().and_then(|(error, _)| error.error_code());
+                    let code = sequence.failure.as_ref().and_then(|(error, _)| error.error_code());
                     let is_refused = matches!(code, Some("ERR" | "NOPERM" | "OOM"));
                     if is_refused && self.shared.len() > 1 {
                         let again = Batch::new(self.shared, self.handlers, false);
                         return Batch { is_one_by_one: true, ..again }.advance(settings);
                     }
-                    self.end_part(run, &places, settings);
+                    self.end_part(sequence, &places, settings);
                     self.failure.take_if(|_| is_refused && self.is_one_by_one);
                     self.advance(settings)
                 });
@@ -250,12 +254,12 @@ impl Batch {
         let required = watched.len();
         let require = |(key, version)| Call::standard(key, Command::Require { version });
         let calls = watched.into_iter().map(require).chain(calls).collect();
-        Run::of_transaction(calls).then(settings, move |mut run, settings| {
-            if let Some((reply, _)) = run.failure.take_if(|_| run.done.len() < required) {
+        CallSequence::of_transaction(calls).then(settings, move |mut sequence, settings| {
+            if let Some((reply, _)) = sequence.failure.take_if(|_| sequence.done.len() < required) {
                 return Ok(Step::Done(reply));
             }
-            run.done.drain(..required);
-            self.end_part(run, &places, settings);
+            sequence.done.drain(..required);
+            self.end_part(sequence, &places, settings);
             self.advance(settings)
         })
     }
@@ -293,25 +297,30 @@ impl Batch {
         }
     }
 
-    fn end_part(&mut self, run: Run, places: &[(usize, usize)], settings: &mut Settings) {
-        for (call, (command, _)) in run.done.iter().zip(places) {
+    fn end_part(
+        &mut self,
+        sequence: CallSequence,
+        places: &[(usize, usize)],
+        settings: &mut Settings,
+    ) {
+        for (call, (command, _)) in sequence.done.iter().zip(places) {
             let index = self.replies.len() + command;
             self.script_messages.extend(std::iter::repeat_n(index, call.messages));
         }
-        let done = run.done.into_iter().map(|call| {
+        let done = sequence.done.into_iter().map(|call| {
             settings.held = settings.held.saturating_sub(call.held);
             let reply = call.into_reply(settings);
             settings.held += reply.size();
             reply
         });
-        let failed = run.failure.iter().flat_map(|(error, calls)| vec![error.clone(); *calls]);
+        let failed = sequence.failure.iter().flat_map(|(error, calls)| vec![error.clone(); *calls]);
         for (reply, (command, place)) in done.chain(failed).zip(places) {
             if let Ok(planned) = &mut self.planned[*command] {
                 planned.replies[*place] = Some(reply);
             }
         }
-        self.wrote |= run.wrote;
-        self.failure = run.failure.map(|(error, _)| error);
+        self.wrote |= sequence.wrote;
+        self.failure = sequence.failure.map(|(error, _)| error);
     }
 
     fn end_command(&mut self, reply: Reply, writes: bool) {

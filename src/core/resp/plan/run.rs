@@ -21,11 +21,12 @@ const REMOVAL_TIMEOUT_MS: u32 = u32::MAX;
 
 /// The calls for one key, on their way.
 #[derive(Default)]
-pub(super) struct Run {
+pub(super) struct CallSequence {
     /// The complete calls, in order.
     pub done: Vec<Call>,
     pending: VecDeque<Call>,
-    /// The error that has ended the run, and the number of calls after `done` that it is about.
+    /// The error that has ended the sequence, and the number of calls after `done` that it is
+    /// about.
     pub failure: Option<(Reply, usize)>,
     /// Whether anything may have been written.
     pub wrote: bool,
@@ -39,14 +40,14 @@ pub(super) struct Run {
     last_answered: Option<usize>,
 }
 
-impl Run {
+impl CallSequence {
     pub fn of(calls: Vec<Call>) -> Self {
         let final_reads = calls.iter().rev().take_while(|call| !call.command.writes()).count();
-        Run {
+        CallSequence {
             done: Vec::with_capacity(calls.len()),
             pending: calls.into(),
             final_reads,
-            ..Run::default()
+            ..CallSequence::default()
         }
     }
 
@@ -66,14 +67,14 @@ impl Run {
         // The request for a serial bucket has its own limit.
         let is_too_large = is_too_large && !calls[0].key.is_serial();
         let failure = is_too_large.then(|| (refusal(Response::Failure(reason)), calls.len()));
-        Run { failure, is_transaction: true, ..Run::of(calls) }
+        CallSequence { failure, is_transaction: true, ..CallSequence::of(calls) }
     }
 
     /// Runs the calls in order, and goes on with `then`.
     pub fn then(
         mut self,
         settings: &mut Settings,
-        then: impl FnOnce(Run, &mut Settings) -> StepResult + Send + 'static,
+        then: impl FnOnce(CallSequence, &mut Settings) -> StepResult + Send + 'static,
     ) -> StepResult {
         let Some(first) = self.pending.front().filter(|_| self.failure.is_none()) else {
             return then(self, settings);
@@ -128,7 +129,7 @@ impl Run {
     fn send_whole(
         mut self,
         settings: &mut Settings,
-        then: impl FnOnce(Run, &mut Settings) -> StepResult + Send + 'static,
+        then: impl FnOnce(CallSequence, &mut Settings) -> StepResult + Send + 'static,
     ) -> StepResult {
         let key = self.pending[0].key.clone();
         let sent = self.pending.len();
@@ -288,11 +289,11 @@ pub fn read_first(
 
 /// Runs a command for one key, or for the keys of a serial bucket, on its own.
 pub fn start(plan: Plan, settings: &mut Settings) -> StepResult {
-    Run::of(plan.calls).then(settings, move |run, settings| {
-        if let Some((error, _)) = run.failure {
+    CallSequence::of(plan.calls).then(settings, move |sequence, settings| {
+        if let Some((error, _)) = sequence.failure {
             return Err(error);
         }
-        let replies = run.done.into_iter().map(|call| call.into_reply(settings));
+        let replies = sequence.done.into_iter().map(|call| call.into_reply(settings));
         Ok(Step::Done(plan.combine.apply(replies.collect())))
     })
 }
@@ -336,7 +337,7 @@ pub fn fetch_calls(
     calls: Vec<Call>,
     then: impl FnOnce(Vec<CommandResult>, &mut Settings) -> StepResult + Send + 'static,
 ) -> StepResult {
-    fetch_results(settings, Run::of(calls), then)
+    fetch_results(settings, CallSequence::of(calls), then)
 }
 
 /// Like [`fetch`], for a part of a command whose caller sends the keyspace notifications of the whole.
@@ -347,21 +348,24 @@ pub fn fetch_without_events(
     then: impl FnOnce(Vec<CommandResult>, &mut Settings) -> StepResult + Send + 'static,
 ) -> StepResult {
     let calls = commands.into_iter().map(|command| Call::standard(key.clone(), command));
-    let run = Run { omits_events: !settings.events().is_none(), ..Run::of(calls.collect()) };
-    fetch_results(settings, run, then)
+    let sequence = CallSequence {
+        omits_events: !settings.events().is_none(),
+        ..CallSequence::of(calls.collect())
+    };
+    fetch_results(settings, sequence, then)
 }
 
 fn fetch_results(
     settings: &mut Settings,
-    run: Run,
+    sequence: CallSequence,
     then: impl FnOnce(Vec<CommandResult>, &mut Settings) -> StepResult + Send + 'static,
 ) -> StepResult {
     let held_before = settings.held;
-    run.then(settings, move |mut run, settings| match run.failure {
+    sequence.then(settings, move |mut sequence, settings| match sequence.failure {
         Some((error, _)) => Err(error),
         None => {
             settings.held = held_before;
-            then(run.done.iter_mut().map(Call::result).collect::<Result<_, _>>()?, settings)
+            then(sequence.done.iter_mut().map(Call::result).collect::<Result<_, _>>()?, settings)
         }
     })
 }

@@ -6,8 +6,8 @@
 use bytes::Bytes;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{
-    Command, CommandResult, SCRIPT_BYTES_MAX, Script, ScriptBudget, ScriptFailure, ScriptReply,
-    ScriptRun,
+    Command, CommandResult, SCRIPT_BYTES_MAX, Script, ScriptBudget, ScriptFailure,
+    ScriptInvocation, ScriptReply,
 };
 
 use super::{Draft, Execution, Stop};
@@ -39,8 +39,8 @@ impl Execution<'_> {
         let (mut budget, mut stop) = (ScriptBudget { time, ..self.script_budget }, None);
         let deltas_before = self.draft.deltas.len();
         let extended_before = self.extended;
-        let run = ScriptRun { script, key, keys, now_ms: now.wall_ms };
-        let reply = engine.run(run, &mut budget, &mut |key, command| {
+        let invocation = ScriptInvocation { script, key, keys, now_ms: now.wall_ms };
+        let reply = engine.run(invocation, &mut budget, &mut |key, command| {
             self.called_by(script, key, command).map_err(|why| {
                 stop = Some(why);
                 ScriptFailure::Commands

@@ -24,7 +24,7 @@ pub struct ScriptReply {
 
 /// A script, and where and when it runs.
 #[derive(Debug, Clone, Copy)]
-pub struct ScriptRun<'a> {
+pub struct ScriptInvocation<'a> {
     /// The script.
     pub script: &'a Script,
     /// The key that the script was sent to.
@@ -41,7 +41,7 @@ pub trait ScriptEngine: Send + Sync {
     /// Runs a script, and takes what it uses from `budget`.
     fn run(
         &self,
-        run: ScriptRun<'_>,
+        invocation: ScriptInvocation<'_>,
         budget: &mut ScriptBudget,
         run_command: &mut RunCommand<'_>,
     ) -> Result<ScriptReply, ScriptFailure>;

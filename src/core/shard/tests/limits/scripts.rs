@@ -9,7 +9,7 @@ use bytes::Bytes;
 use ringdove_protocol::types::{Content, DataType};
 use ringdove_protocol::wire::{
     Action, Command, CommandResult, Commands, FailureReason, Level, Operation, Request, Response,
-    RunCommand, Script, ScriptBudget, ScriptEngine, ScriptFailure, ScriptReply, ScriptRun,
+    RunCommand, Script, ScriptBudget, ScriptEngine, ScriptFailure, ScriptInvocation, ScriptReply,
 };
 
 use crate::shard::tests::cluster::Plan;
@@ -21,7 +21,7 @@ struct StandIn;
 impl ScriptEngine for StandIn {
     fn run(
         &self,
-        ScriptRun { script, key, .. }: ScriptRun<'_>,
+        ScriptInvocation { script, key, .. }: ScriptInvocation<'_>,
         budget: &mut ScriptBudget,
         run_command: &mut RunCommand<'_>,
     ) -> Result<ScriptReply, ScriptFailure> {
