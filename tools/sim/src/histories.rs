@@ -334,10 +334,10 @@ fn regression_seeds_pass() {
 #[test]
 fn broken_rules_are_noticed() {
     use ringdove_protocol::rules::Rule;
+    use ringdove_protocol::testing::guards::sole_guard;
 
-    use crate::canaries::{SCRIPTED, TYPES, WINDOW_SEEDS, WINDOWS, catch, limit_of};
-    let scripted = |rule: &Rule| SCRIPTED.iter().any(|(other, _)| other == rule);
-    let others = Rule::ALL.into_iter().filter(|rule| !scripted(rule) || TYPES.contains(rule));
+    use crate::canaries::{WINDOW_SEEDS, WINDOWS, catch, limit_of};
+    let others = Rule::ALL.into_iter().filter(|rule| sole_guard(*rule).is_none());
     // Any change of the code gives a seed another history, so a rare case may miss one window.
     let is_noticed = |rule: Rule| {
         let mut firsts = (0..WINDOWS).map(|window| window * WINDOW_SEEDS);

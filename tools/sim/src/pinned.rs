@@ -4,11 +4,12 @@
 //! A change of the protocol changes the histories of all seeds. The test then goes on with the
 //! following seeds, which only takes longer, and prints the one to pin instead.
 //!
-//! Not here: the rules that have a script (`canaries::SCRIPTED`).
+//! Not here: the rules that have a script (`testing::guards`).
 
 use ringdove_protocol::rules::Rule;
+use ringdove_protocol::testing::guards::sole_guard;
 
-use crate::canaries::{ALL_FEATURES, SCRIPTED, SERIAL, limit_of, violations};
+use crate::canaries::{ALL_FEATURES, SERIAL, limit_of, violations};
 use crate::{discovery, register};
 
 /// How many seeds are tried if the pinned one no longer fails, before `limit_of` scales that.
@@ -85,7 +86,7 @@ fn each_pinned_seed_fails_only_without_its_rule() {
 #[test]
 fn each_rule_of_consensus_has_a_script_or_a_seed() {
     for rule in [SERIAL, register::RULES, discovery::RULES, ALL_FEATURES].concat() {
-        let has_script = SCRIPTED.iter().any(|(other, _)| *other == rule);
+        let has_script = sole_guard(rule).is_some();
         assert!(has_script || PINNED.iter().any(|(other, _)| *other == rule), "{rule:?}");
     }
 }

@@ -7,7 +7,7 @@ use std::ops::Range;
 use ringdove_protocol::causality::{Actor, Dot, DotSet, Entry, Value};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Slot, Token};
-use ringdove_protocol::rules::{Rule, without};
+use ringdove_protocol::rules::without;
 
 use crate::storage::{Body, Counters, Fault, IndexFiles, IndexOptions, MemoryDisk, Options, Store};
 
@@ -360,39 +360,21 @@ fn the_newest_change_of_a_name_counts_across_many_chunks() {
     it.check();
 }
 
-type Guarded = ((Rule, &'static str), fn());
-
-/// The rules that random histories hardly ever need, each with the test that does.
-const GUARDED: [Guarded; 6] = [
-    (
-        (Rule::NamesHaveNoSlot, "the_names_outlast_a_reset_of_the_first_slot"),
-        the_names_outlast_a_reset_of_the_first_slot,
-    ),
-    (
-        (Rule::OldKeysNamed, "keys_from_before_the_files_get_their_names"),
-        keys_from_before_the_files_get_their_names,
-    ),
-    (
-        (Rule::ManifestLink, "the_index_of_another_time_or_another_log_is_not_believed"),
-        the_index_of_another_time_or_another_log_is_not_believed,
-    ),
-    (
-        (Rule::ManifestSynced, "a_power_failure_during_a_cut_leaves_a_manifest_that_fits_the_log"),
-        a_power_failure_during_a_cut_leaves_a_manifest_that_fits_the_log,
-    ),
-    (
-        (Rule::RunTombstones, "a_removed_key_stays_removed_when_only_the_newer_runs_are_merged"),
-        a_removed_key_stays_removed_when_only_the_newer_runs_are_merged,
-    ),
-    (
-        (Rule::ResetHidesRows, "the_rows_of_a_slot_that_was_reset_stay_hidden"),
-        the_rows_of_a_slot_that_was_reset_stay_hidden,
-    ),
-];
-
 #[test]
 fn every_rule_is_needed_by_its_test() {
-    for ((rule, name), test) in GUARDED {
+    macro_rules! by_name {
+        ($($test:ident),*) => { [$((stringify!($test), $test as fn())),*] };
+    }
+    let tests = by_name!(
+        the_names_outlast_a_reset_of_the_first_slot,
+        keys_from_before_the_files_get_their_names,
+        the_index_of_another_time_or_another_log_is_not_believed,
+        a_power_failure_during_a_cut_leaves_a_manifest_that_fits_the_log,
+        a_removed_key_stays_removed_when_only_the_newer_runs_are_merged,
+        the_rows_of_a_slot_that_was_reset_stay_hidden
+    );
+    for &(rule, name) in ringdove_protocol::testing::guards::INDEX_TESTS {
+        let (_, test) = tests.into_iter().find(|(other, _)| *other == name).expect(name);
         let ended = std::panic::catch_unwind(|| without(rule, test));
         assert!(ended.is_err(), "{name} passes without {rule:?}");
     }
