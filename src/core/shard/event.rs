@@ -28,31 +28,61 @@ pub struct Now {
 pub struct Origin {
     /// The driver that owns the connection.
     pub driver: u16,
-    /// The connection.
+    /// The ID of the connection, or that of a [`ReservedConnection`].
     pub connection: u64,
     /// The client's request ID, which the reply repeats.
     pub request: u64,
 }
 
-impl Origin {
-    /// The connection of the steps of transactions. No real connection has it.
-    const STEPS: u64 = u64::MAX - 3;
-    /// The connection of the batches that a shard has forwarded. No reply goes there.
-    const BATCHES: u64 = u64::MAX - 4;
+/// What takes the place of a client's connection, if a node itself sends a request or a command.
+/// This is the only place that reserves connection IDs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReservedConnection {
+    /// A request whose answer is a part of another, which a driver gathers from all shards.
+    Gather,
+    /// A request from within the process, such as one of the HTTP front.
+    Local,
+    /// A request for one shard's part of a page of changes.
+    Feed,
+    /// A step of a transaction.
+    Step,
+    /// A batch that a shard has forwarded. No reply goes there.
+    ForwardedBatch,
+    /// A batched command that is part of a request for many deletes.
+    Deletion,
+}
 
+impl ReservedConnection {
+    /// The low half of every reserved ID. A real connection has its index there, which is lower.
+    pub const INDEX: u32 = u32::MAX;
+
+    /// The connection ID. Its high half tells the variants apart.
+    #[inline]
+    pub const fn id(self) -> u64 {
+        (u32::MAX as u64 - self as u64) << 32 | Self::INDEX as u64
+    }
+
+    /// Whether an ID is reserved, and so belongs to no real connection.
+    #[inline]
+    pub fn includes(id: u64) -> bool {
+        id as u32 == Self::INDEX
+    }
+}
+
+impl Origin {
     /// What stands for the forwarded batch with this ID among the operations in flight.
     pub(super) fn of_batch(request: u64) -> Self {
-        Origin { driver: 0, connection: Origin::BATCHES, request }
+        Origin { driver: 0, connection: ReservedConnection::ForwardedBatch.id(), request }
     }
 
     /// The origin of a step that a shard takes.
     pub(super) fn of_step(shard: u16, request: u64) -> Self {
-        Origin { driver: shard, connection: Origin::STEPS, request }
+        Origin { driver: shard, connection: ReservedConnection::Step.id(), request }
     }
 
     /// Whether the request is an [`Effect::Step`] of the shard with the number `driver`.
     pub fn is_step(self) -> bool {
-        self.connection == Origin::STEPS
+        self.connection == ReservedConnection::Step.id()
     }
 }
 

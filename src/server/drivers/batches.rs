@@ -7,9 +7,6 @@ use std::time::Duration;
 use ringdove_core::shard::event::Origin;
 use ringdove_protocol::wire::{CommandBatch, CommandBatchBuilder, DeletedKeys};
 
-/// The connection ID that marks the commands of a [`Deletion`]. No real connection has it.
-pub(super) const DELETION_CONNECTION: u64 = u64::MAX - 3;
-
 /// The batches of a driver.
 #[derive(Debug, Default)]
 pub(super) struct Batches {

@@ -8,7 +8,7 @@
 //! clients are not affected. Not here: the effect of requests (`shard`).
 
 use bytes::BytesMut;
-use ringdove_core::shard::event::{Event, Origin};
+use ringdove_core::shard::event::{Event, Origin, ReservedConnection};
 use ringdove_protocol::key::KeyError;
 use ringdove_protocol::wire::{self, FailureReason, Frame, HEARTBEAT_ID, Request, Response};
 
@@ -17,9 +17,6 @@ use super::driver::Driver;
 use super::in_flight::{InFlight, MAX_CLIENT_WAITS};
 use crate::server::auth::access::audit;
 use crate::server::queues::inbox::{Completion, DrainGuard, frame_of};
-use crate::server::queues::local_client::LOCAL_CONNECTION;
-use crate::server::requests::feeds::FEED_CONNECTION;
-use crate::server::requests::gathers::GATHER_CONNECTION;
 use crate::server::requests::validation::{Destination, validate};
 
 /// A decoder's error may quote megabytes of a frame. It is cut to this length to fit into a reply.
@@ -133,7 +130,7 @@ impl Driver {
     pub(in crate::server) fn reply(&mut self, origin: Origin, frame: Frame<Response>) {
         // Replies are queued, not sent: nothing may leave before the append at the end of the
         // round.
-        if origin.connection == LOCAL_CONNECTION {
+        if origin.connection == ReservedConnection::Local.id() {
             return self.local_replies.push((origin.request, frame.message));
         }
         if origin.is_step() {
@@ -144,10 +141,10 @@ impl Driver {
             self.context.counters.handoffs.increment();
             return self.outbox.push((origin.driver, Completion::Reply(origin, Box::new(frame))));
         }
-        if origin.connection == GATHER_CONNECTION {
+        if origin.connection == ReservedConnection::Gather.id() {
             return self.gather_reply(origin, frame.message);
         }
-        if origin.connection == FEED_CONNECTION {
+        if origin.connection == ReservedConnection::Feed.id() {
             let Response::Failure(reason) = frame.message else {
                 unreachable!("a part is an effect")
             };

@@ -7,14 +7,14 @@
 //! a request of its own for any other key, which gives the reason if that fails too.
 
 use ringdove_core::resp::put_batched_delete;
-use ringdove_core::shard::event::Origin;
+use ringdove_core::shard::event::{Origin, ReservedConnection};
 use ringdove_protocol::key::{Key, is_serial_bucket};
 use ringdove_protocol::ring::{BucketPolicy, Token};
 use ringdove_protocol::wire::{
     BatchTerms, BatchedReply, ClusterAnswer, DeleteKeys, DeletedKeys, KeyAccess, Response,
 };
 
-use super::batches::{DELETION_CONNECTION, Deletion, Sender};
+use super::batches::{Deletion, Sender};
 use super::driver::Driver;
 use crate::server::queues::inbox::frame_of;
 
@@ -44,7 +44,11 @@ impl Driver {
             let offset =
                 batch.commands.push(token, KeyAccess::Overwrite, BatchTerms::QUORUM, put_body);
             let number = id << INDEX_BITS | index;
-            batch.senders.push(Sender { connection: DELETION_CONNECTION, number, offset });
+            batch.senders.push(Sender {
+                connection: ReservedConnection::Deletion.id(),
+                number,
+                offset,
+            });
             if batch.commands.is_full() {
                 self.send_batches();
             }

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use mio::{Events, Poll, Token, Waker};
 use ringdove_core::resp::{self, Switches, Topology};
-use ringdove_core::shard::event::{Effect, Event, Now};
+use ringdove_core::shard::event::{Effect, Event, Now, ReservedConnection};
 use ringdove_core::shard::{Shard, ShardConfig};
 use ringdove_core::storage::{Batch, ReadJob, Store};
 use ringdove_protocol::wire::Response;
@@ -47,7 +47,6 @@ use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::hot_keys::Sampler;
 use crate::server::network::lanes::Lanes;
 use crate::server::queues::inbox::{Completion, DrainGuard, Inbox, InboxItem, ShardStats};
-use crate::server::queues::local_client::LOCAL_CONNECTION;
 use crate::server::requests::activity_gathers::ActivityGathers;
 use crate::server::requests::feeds::FeedGathers;
 use crate::server::requests::gathers::Gathers;
@@ -425,7 +424,7 @@ impl Driver {
                 Some(InboxItem::Completion(completion)) => self.complete(completion),
                 Some(InboxItem::Request(origin, frame)) => {
                     // Other requests have been sampled by the driver of their connection.
-                    if origin.connection == LOCAL_CONNECTION {
+                    if origin.connection == ReservedConnection::Local.id() {
                         self.sample(&frame.message);
                     }
                     self.step_request(origin, frame);

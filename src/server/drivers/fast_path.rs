@@ -6,7 +6,7 @@
 //! qualify (`shard`).
 
 use bytes::Bytes;
-use ringdove_core::shard::event::{Effect, Event, Origin};
+use ringdove_core::shard::event::{Effect, Event, Origin, ReservedConnection};
 use ringdove_core::shard::{Sender, To};
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{
@@ -19,8 +19,6 @@ use super::in_flight::InFlight;
 use crate::server::actor_gc::retirement_notices;
 use crate::server::network::lanes::Direction;
 use crate::server::queues::inbox::Completion;
-use crate::server::queues::local_client::LOCAL_CONNECTION;
-use crate::server::requests::gathers::GATHER_CONNECTION;
 
 impl Driver {
     /// Tries to handle a complete frame on the fast path, and returns whether it did. Its replies
@@ -131,7 +129,7 @@ impl Driver {
 
     fn deliver_reply(&mut self, origin: Origin, frame: &[u8]) {
         let here = origin.driver == self.context.number
-            && ![LOCAL_CONNECTION, GATHER_CONNECTION].contains(&origin.connection);
+            && !ReservedConnection::includes(origin.connection);
         // A client that has closed meanwhile gets no reply.
         let at = self.sockets.connections.index_of(origin.connection).filter(|_| here);
         let connection = at.and_then(|at| self.sockets.connections.get_mut(at));

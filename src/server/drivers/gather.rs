@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use ringdove_core::shard::event::{Event, Gathered, Origin};
+use ringdove_core::shard::event::{Event, Gathered, Origin, ReservedConnection};
 use ringdove_core::storage::free_bytes;
 use ringdove_protocol::wire::{FailureReason, LogStats, Request, Response};
 
 use super::driver::Driver;
 use crate::server::queues::inbox::{Completion, Mailbox, frame_of};
-use crate::server::requests::gathers::{GATHER_CONNECTION, NextStep, NodeSums, Parts};
+use crate::server::requests::gathers::{NextStep, NodeSums, Parts};
 
 /// The deadline of a question. Shards answer sooner even when other members do not, so only a stuck
 /// node reaches it.
@@ -24,8 +24,11 @@ impl Driver {
         let due = self.now.elapsed + GATHER_TIMEOUT * self.context.timeout_factor;
         let missing = usize::from(self.shards);
         let id = self.gathers.begin(reply_to, due, missing, parts);
-        let origin =
-            Origin { driver: self.context.number, connection: GATHER_CONNECTION, request: id };
+        let origin = Origin {
+            driver: self.context.number,
+            connection: ReservedConnection::Gather.id(),
+            request: id,
+        };
         let frame = frame_of(id, request);
         let others = (0..).zip(self.context.drivers.iter());
         let others = others.filter(|(number, _)| *number != self.context.number);
@@ -59,7 +62,7 @@ impl Driver {
             NextStep::Ask(question, recovering) => {
                 let origin = Origin {
                     driver: self.context.number,
-                    connection: GATHER_CONNECTION,
+                    connection: ReservedConnection::Gather.id(),
                     request: id,
                 };
                 if !self.context.control.ask_with_recovering(origin, *question, recovering) {

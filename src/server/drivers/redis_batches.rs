@@ -7,13 +7,13 @@
 //! commands qualify (`resp`), and what a shard does with them (`shard`).
 
 use ringdove_core::resp::Batchable;
-use ringdove_core::shard::event::{BatchOrigin, Event};
+use ringdove_core::shard::event::{BatchOrigin, Event, ReservedConnection};
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::wire::{
     BatchedReply, MetricLabel, ReplyBatch, RequestOutcome, RequiredRole,
 };
 
-use super::batches::{Batches, DELETION_CONNECTION, OpenBatch, Sender, SentBatch};
+use super::batches::{Batches, OpenBatch, Sender, SentBatch};
 use super::connection::{Connection, Role};
 use super::driver::Driver;
 use crate::server::queues::inbox::Completion;
@@ -110,7 +110,7 @@ impl Driver {
         while let Some((index, reply)) = replies.next() {
             batch.unanswered -= 1;
             let Sender { connection, number, offset } = batch.senders[usize::from(index)];
-            if connection == DELETION_CONNECTION {
+            if connection == ReservedConnection::Deletion.id() {
                 self.on_deleted(number, reply);
                 continue;
             }

@@ -1,7 +1,10 @@
 //! A slab with generational IDs: indexes are reused, IDs are not.
 //!
 //! Invariant: an ID ([`Slab::id`]) refers to only one value. A late message for a removed value
-//! finds nothing, and never the next value at that index.
+//! finds nothing, and never the next value at that index. No ID is that of a
+//! [`ReservedConnection`].
+
+use ringdove_core::shard::event::ReservedConnection;
 
 /// Values at reusable indexes.
 #[derive(Debug)]
@@ -55,7 +58,7 @@ impl<T> Slab<T> {
 
     /// The ID of the value at this index.
     pub(in crate::server) fn id(&self, index: usize) -> u64 {
-        assert!(index < u32::MAX as usize, "fewer connections than that");
+        assert!(index < ReservedConnection::INDEX as usize, "fewer connections than that");
         (u64::from(self.entries[index].generation) << 32) | index as u64
     }
 
@@ -89,5 +92,18 @@ mod tests {
         assert_eq!(slab.index_of(id), None);
         assert_eq!(slab.index_of(slab.id(index)), Some(index));
         assert_eq!(slab.index_of(u64::MAX), None);
+    }
+
+    #[test]
+    fn reserved_ids_are_not_those_of_values() {
+        let mut slab = Slab::default();
+        let index = slab.insert("a connection");
+        for reserved in [ReservedConnection::Gather, ReservedConnection::Deletion] {
+            // The value has the generation of the reserved ID, so only the index tells them apart.
+            slab.entries[index].generation = (reserved.id() >> 32) as u32;
+            assert!(ReservedConnection::includes(reserved.id()));
+            assert!(!ReservedConnection::includes(slab.id(index)));
+            assert_eq!(slab.index_of(reserved.id()), None);
+        }
     }
 }

@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use ringdove_core::shard::event::{Event, FeedPart, Origin};
+use ringdove_core::shard::event::{Event, FeedPart, Origin, ReservedConnection};
 use ringdove_core::shard::merge_changes;
 use ringdove_protocol::wire::{
     ChangeQuery, ClusterAnswer, ClusterRequest, FailureReason, Frame, Request, Response,
@@ -17,7 +17,7 @@ use ringdove_protocol::wire::{
 use super::connection::Role;
 use super::driver::Driver;
 use crate::server::queues::inbox::{Completion, frame_of};
-use crate::server::requests::feeds::{FEED_CONNECTION, FeedGather};
+use crate::server::requests::feeds::FeedGather;
 
 /// The query of a request for changes.
 fn query_of(request: &Request) -> Option<&ChangeQuery> {
@@ -50,7 +50,8 @@ impl Driver {
         if self.stopping {
             return self.fail(origin, FailureReason::Stopping);
         }
-        let Some(query) = query_of(&frame.message).filter(|_| origin.connection != FEED_CONNECTION)
+        let Some(query) =
+            query_of(&frame.message).filter(|_| origin.connection != ReservedConnection::Feed.id())
         else {
             return self.step(Event::Client(origin, frame));
         };
@@ -65,7 +66,11 @@ impl Driver {
     }
 
     fn feed_origin(&self, id: u64) -> Origin {
-        Origin { driver: self.context.number, connection: FEED_CONNECTION, request: id }
+        Origin {
+            driver: self.context.number,
+            connection: ReservedConnection::Feed.id(),
+            request: id,
+        }
     }
 
     /// Has a request answered now, if it waits at this driver.

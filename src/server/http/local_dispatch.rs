@@ -2,11 +2,11 @@
 //!
 //! Not here: tracking the requests in flight, and their replies (`queues/local_client.rs`).
 
-use ringdove_core::shard::event::Origin;
+use ringdove_core::shard::event::{Origin, ReservedConnection};
 use ringdove_protocol::wire::{FailureReason, Request, Response};
 
 use crate::server::queues::inbox::Completion;
-use crate::server::queues::local_client::{LOCAL_CONNECTION, LocalClient, PendingReply, Stopped};
+use crate::server::queues::local_client::{LocalClient, PendingReply, Stopped};
 use crate::server::requests::validation::{Destination, validate};
 use crate::server::state::context::NodeContext;
 
@@ -40,7 +40,7 @@ fn send(
     message: Request,
 ) -> Result<(), FailureReason> {
     let destination = validate(request, message)?;
-    let origin = |driver| Origin { driver, connection: LOCAL_CONNECTION, request };
+    let origin = |driver| Origin { driver, connection: ReservedConnection::Local.id(), request };
     let taken = match destination {
         Destination::Key(frame) => {
             let driver = frame.slot.shard(context.shards);

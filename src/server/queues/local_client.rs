@@ -15,9 +15,6 @@ use ringdove_protocol::wire::{Frame, Request, Response};
 
 use super::inbox::{Completion, Mailbox};
 
-/// The connection ID that marks in-process requests. No real connection has it.
-pub(in crate::server) const LOCAL_CONNECTION: u64 = u64::MAX - 1;
-
 /// The in-process requests that are in flight.
 #[derive(Debug, Default)]
 pub(in crate::server) struct LocalClient(Mutex<PendingRequests>);

@@ -7,9 +7,6 @@ use std::collections::HashMap;
 use ringdove_core::shard::event::{FeedPart, Origin};
 use ringdove_protocol::wire::{ChangeQuery, FailureReason};
 
-/// The connection ID that marks the parts of a page of changes. No real connection has it.
-pub(in crate::server) const FEED_CONNECTION: u64 = u64::MAX - 2;
-
 /// The requests for changes in flight at one driver. Each shard limits their number.
 #[derive(Debug, Default)]
 pub(in crate::server) struct FeedGathers {

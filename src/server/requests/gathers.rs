@@ -13,9 +13,6 @@ use ringdove_protocol::wire::{
     Response, SiblingInfo, SiblingList, Status, TypedKeyPage,
 };
 
-/// The connection ID that marks partial answers. No real connection has it.
-pub(in crate::server) const GATHER_CONNECTION: u64 = u64::MAX;
-
 /// The questions for which one driver is gathering answers. Their number is bounded by the clients'
 /// requests in flight.
 #[derive(Debug, Default)]

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use ringdove_core::shard::event::Origin;
+use ringdove_core::shard::event::{Origin, ReservedConnection};
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{FailureReason, Question, RecoveryState, Response};
 
 use super::context::NodeContext;
-use crate::server::queues::local_client::{LOCAL_CONNECTION, LocalClient, Stopped};
+use crate::server::queues::local_client::{LocalClient, Stopped};
 
 impl LocalClient {
     /// Asks only the control machine, which answers from its own state. A status from it lacks the
@@ -27,7 +27,7 @@ impl LocalClient {
     ) -> Result<Response, Stopped> {
         let client = &context.local_client;
         let Some((request, answer)) = client.begin() else { return Err(Stopped) };
-        let origin = Origin { driver: 0, connection: LOCAL_CONNECTION, request };
+        let origin = Origin { driver: 0, connection: ReservedConnection::Local.id(), request };
         let is_queued = match recovering {
             Some(recovering) => context.control.ask_with_recovering(origin, question, recovering),
             None => context.control.ask(origin, question),

@@ -21,9 +21,10 @@ pub(in crate::shard) struct ClientKey {
 
 impl ClientKey {
     pub(in crate::shard) fn of(origin: Origin, token: Token) -> Self {
-        // The steps of transactions have no order, and one may wait for another.
-        let connection = if origin.is_step() { !origin.request } else { origin.connection };
-        ClientKey { driver: origin.driver, connection, token }
+        // The steps of transactions have no order, and one may wait for another. So each counts as
+        // a request for a key of its own.
+        let token = if origin.is_step() { Token(origin.request) } else { token };
+        ClientKey { driver: origin.driver, connection: origin.connection, token }
     }
 }
 
