@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// The first pause, and the longest.
-const PAUSE_RANGE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// The pauses between the attempts of one request.
 #[derive(Debug)]
@@ -13,13 +13,13 @@ pub(super) struct Backoff {
 
 impl Backoff {
     pub(super) fn new() -> Self {
-        Backoff { limit: PAUSE_RANGE.0 }
+        Backoff { limit: FIRST_PAUSE }
     }
 
     /// The next pause. It is random, so that clients which failed together do not retry together.
     pub(super) fn pause(&mut self) -> Duration {
         let pause = self.limit.mul_f64(rand::random_range(0.5..=1.0));
-        self.limit = PAUSE_RANGE.1.min(self.limit * 2);
+        self.limit = PAUSE_MAX.min(self.limit * 2);
         pause
     }
 }

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 /// The interval is the connect timeout divided by this, because both depend on how slow the network
 /// may be.
 const INTERVAL_DIVISOR: u32 = 3;
-/// The limits of the interval.
-const INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3_600));
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+const INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 /// A connection is idle after this many intervals without a request.
 const IDLE_AFTER_INTERVALS: u32 = 30;
 /// The heartbeats of an idle connection are this many intervals apart.
@@ -48,8 +48,7 @@ pub(super) struct Heartbeat {
 impl Heartbeat {
     /// The detector of a connection whose handshake has just ended.
     pub(super) fn new(connect_timeout: Duration, now: Instant) -> Self {
-        let interval =
-            (connect_timeout / INTERVAL_DIVISOR).clamp(INTERVAL_RANGE.0, INTERVAL_RANGE.1);
+        let interval = (connect_timeout / INTERVAL_DIVISOR).clamp(INTERVAL_MIN, INTERVAL_MAX);
         Heartbeat { interval, heard_at: now, used_at: now, answer_by: None }
     }
 

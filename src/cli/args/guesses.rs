@@ -43,28 +43,44 @@ const LEAVE_TIP: &str =
     "to remove a member, use 'ringdove plan leave NAME' and then 'ringdove apply leave NAME'";
 const JOIN_TIP: &str = "a node joins by itself; start it with 'ringdove start --seeds HOST:PORT'";
 
-/// The guesses that lead to another place, each with the commands after which it is typed.
-const TIPS: [(&[&str], &[&str], &str); 5] = [
-    (&["leave", "remove", "decommission", "removenode"], &["ringdove", "members"], LEAVE_TIP),
-    (&["join", "add"], &["ringdove", "members", "apply"], JOIN_TIP),
-    (
-        &["replace"],
-        &["ringdove", "members"],
-        "to replace a member, use 'ringdove apply replace OLD NEW'",
-    ),
-    (&["buckets"], &["ringdove"], "to list the buckets that have keys, use 'ringdove bucket used'"),
+/// A tip for guesses that lead to another place.
+struct Tip {
+    /// The guesses. An empty list stands for any word.
+    words: &'static [&'static str],
+    /// The commands after which they are typed.
+    after: &'static [&'static str],
+    text: &'static str,
+}
+
+const TIPS: [Tip; 5] = [
+    Tip {
+        words: &["leave", "remove", "decommission", "removenode"],
+        after: &["ringdove", "members"],
+        text: LEAVE_TIP,
+    },
+    Tip { words: &["join", "add"], after: &["ringdove", "members", "apply"], text: JOIN_TIP },
+    Tip {
+        words: &["replace"],
+        after: &["ringdove", "members"],
+        text: "to replace a member, use 'ringdove apply replace OLD NEW'",
+    },
+    Tip {
+        words: &["buckets"],
+        after: &["ringdove"],
+        text: "to list the buckets that have keys, use 'ringdove bucket used'",
+    },
     // Other stores write a plain value with `set KEY VALUE`.
-    (&[], &["set"], "to write a plain value, use 'put'"),
+    Tip { words: &[], after: &["set"], text: "to write a plain value, use 'put'" },
 ];
 
-/// The tip for a word that was typed after a command. An empty list of words stands for any.
+/// The tip for a word that was typed after a command.
 fn tip(typed: &str, after: &Command) -> Option<&'static str> {
     // `bucket set` has the same name as `set`, but no subcommands.
-    let fits = |(words, places, _): &&(&[&str], &[&str], &str)| {
-        (words.contains(&typed) || words.is_empty() && after.has_subcommands())
-            && places.contains(&after.get_name())
+    let fits = |tip: &&Tip| {
+        (tip.words.contains(&typed) || tip.words.is_empty() && after.has_subcommands())
+            && tip.after.contains(&after.get_name())
     };
-    TIPS.iter().find(fits).map(|(.., tip)| *tip)
+    TIPS.iter().find(fits).map(|tip| tip.text)
 }
 
 fn set_tip(error: &mut Error, tip: String) {

@@ -77,9 +77,12 @@ pub(super) struct Summary {
     /// For an export in the Redis protocol, its state.
     #[serde(skip)]
     pub resp: Option<RespExport>,
-    /// The highest line number with a result, and the lowest one that was not sent.
+    /// The highest line number with a result.
     #[serde(skip)]
-    reached: (u64, Option<u64>),
+    highest_done: u64,
+    /// The lowest number of a line that was not sent.
+    #[serde(skip)]
+    lowest_unsent: Option<u64>,
 }
 
 #[derive(Debug, Serialize)]
@@ -142,7 +145,7 @@ impl Summary {
 
     /// The number of the first line that was not sent.
     pub(super) fn first_unsent(&self) -> u64 {
-        self.reached.1.unwrap_or(self.reached.0 + 1)
+        self.lowest_unsent.unwrap_or(self.highest_done + 1)
     }
 
     /// How many lines changed a key, and the verb for that: `written` or `deleted`.
@@ -265,12 +268,12 @@ impl Summary {
     ) -> (Option<String>, Option<CliError>) {
         // Lines are read side by side, so a later one may have been answered before the command stopped.
         // Printing it would leave a gap, and a continued export would repeat it.
-        let follows_gap = self.prints() && self.reached.1.is_some();
+        let follows_gap = self.prints() && self.lowest_unsent.is_some();
         if follows_gap && !matches!(how, LineOutcome::Unreachable(_)) {
             return (None, None);
         }
         self.lines += 1;
-        self.reached.0 = self.reached.0.max(line);
+        self.highest_done = self.highest_done.max(line);
         let (outcome, message) = match how {
             LineOutcome::NotSent | LineOutcome::ReadOnly(_) => {
                 self.lines -= 1;
@@ -347,7 +350,7 @@ impl Summary {
     }
 
     fn mark_unsent(&mut self, line: u64) {
-        self.reached.1 = Some(self.reached.1.map_or(line, |first| first.min(line)));
+        self.lowest_unsent = Some(self.lowest_unsent.map_or(line, |first| first.min(line)));
     }
 
     /// Records a problem, and returns its text. Returns `None` once enough have been reported.

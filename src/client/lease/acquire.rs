@@ -16,8 +16,10 @@ use crate::serial::unfitting;
 use crate::watch::KeyWatcher;
 use crate::{ClientError, InvalidRequest, RequestError};
 
-/// The shortest and the longest time between two attempts at a lease that stays held.
-const WAIT_RANGE: (Duration, Duration) = (Duration::from_millis(1), Duration::from_secs(60));
+/// The shortest time between two attempts at a lease that stays held.
+const ATTEMPT_INTERVAL_MIN: Duration = Duration::from_millis(1);
+/// The longest time between two such attempts.
+const ATTEMPT_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 impl<E: From<RequestError>> Lease<E> {
     /// Builds a request that takes the lease for `ttl`, if it is free. The TTL is counted in whole
@@ -114,7 +116,8 @@ impl<E: From<RequestError>> AcquireRequest<E> {
                 Ok(LeaseAnswer { lease: Some(lease), .. }) => {
                     unknown = None;
                     let remaining = lease.remaining_ms.map_or(Duration::MAX, Duration::from_millis);
-                    let limit = remaining.min(time_left).clamp(WAIT_RANGE.0, WAIT_RANGE.1);
+                    let limit =
+                        remaining.min(time_left).clamp(ATTEMPT_INTERVAL_MIN, ATTEMPT_INTERVAL_MAX);
                     let watcher = watcher.get_or_insert_with(|| self.watcher());
                     let _ = rt::timeout(limit, until_free(watcher, limit, backoff.pause())).await;
                 }

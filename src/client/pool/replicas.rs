@@ -33,7 +33,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const SILENCE_MAX: Duration = Duration::from_millis(20);
 /// How long a replica is avoided after it has refused a request or a connection. The time doubles
 /// with each further dial that fails.
-const BACKOFF_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const FIRST_BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// The index that a connection to a replica has in place of an endpoint's.
 const NO_ENDPOINT: usize = usize::MAX;
@@ -44,9 +45,8 @@ pub(super) struct Replicas {
     routes: Routes,
     /// The link to each node of the routes.
     links: Vec<Link>,
-    /// For each key with requests in flight: their number, and the node that they went to, or
-    /// `None` for the endpoint.
-    in_flight: foldhash::HashMap<Token, (u32, Option<usize>)>,
+    /// The keys with requests in flight.
+    in_flight: foldhash::HashMap<Token, KeyRequests>,
     /// The requests since the task last looked, or since it has ended.
     requests: u32,
     is_following: bool,
@@ -72,6 +72,14 @@ impl Link {
     }
 }
 
+/// The requests in flight for one key.
+#[derive(Debug, Default)]
+struct KeyRequests {
+    count: u32,
+    /// The node that they went to, or `None` for the endpoint.
+    node: Option<usize>,
+}
+
 /// Where one request goes. It must be kept until the request has ended.
 #[derive(Debug)]
 pub(crate) struct Route {
@@ -91,7 +99,7 @@ impl Route {
         let mut state = lock(&self.replicas);
         state.has_failure = true;
         if let Some(link) = self.replica.as_ref().and_then(|(at, _)| state.links.get_mut(*at)) {
-            link.avoided_until = Some(Instant::now() + BACKOFF_RANGE.0);
+            link.avoided_until = Some(Instant::now() + FIRST_BACKOFF);
         }
     }
 }
@@ -99,8 +107,8 @@ impl Route {
 impl Drop for Route {
     fn drop(&mut self) {
         if let Entry::Occupied(mut requests) = lock(&self.replicas).in_flight.entry(self.token) {
-            requests.get_mut().0 -= 1;
-            if requests.get().0 == 0 {
+            requests.get_mut().count -= 1;
+            if requests.get().count == 0 {
                 requests.remove();
             }
         }
@@ -122,11 +130,11 @@ impl Pool {
         }
         let usable = |at: usize| state.links.get(at).and_then(Link::usable).is_some();
         let node = match state.in_flight.get(&token) {
-            Some(&(_, node)) if node.is_none_or(usable) => node,
+            Some(&KeyRequests { node, .. }) if node.is_none_or(usable) => node,
             _ => endpoint.and_then(|endpoint| self.nearest_replica(&mut state, &endpoint, token)),
         };
         let requests = state.in_flight.entry(token).or_default();
-        *requests = (requests.0 + 1, node);
+        *requests = KeyRequests { count: requests.count + 1, node };
         let replica =
             node.and_then(|at| Some((at, Arc::clone(state.links[at].connection.as_ref()?))));
         Some(Route { replicas: Arc::clone(&self.replicas), token, replica })
@@ -182,8 +190,8 @@ impl Pool {
                     Link { connection: Some(Arc::new(connection)), ..Link::default() }
                 }
                 None => {
-                    let backoff = BACKOFF_RANGE.0 * (1 << link.failed_dials.min(6));
-                    let avoided_until = Some(now + backoff.min(BACKOFF_RANGE.1));
+                    let backoff = FIRST_BACKOFF * (1 << link.failed_dials.min(6));
+                    let avoided_until = Some(now + backoff.min(BACKOFF_MAX));
                     Link { avoided_until, failed_dials: link.failed_dials + 1, ..Link::default() }
                 }
             };

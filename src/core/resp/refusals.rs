@@ -26,11 +26,19 @@ impl Refusal {
     pub const OTHERS: &str = "(others)";
 }
 
+/// The number of refusals in one minute.
+#[derive(Debug)]
+struct MinuteCount {
+    /// Minutes since 1970.
+    minute: u64,
+    count: u64,
+}
+
 /// The refusals of one driver's clients.
 #[derive(Debug, Default)]
 pub struct RefusalLog {
-    /// For each kind, the minutes since 1970 in which it was refused, with the count of each.
-    minutes: BTreeMap<Refusal, VecDeque<(u64, u64)>>,
+    /// For each kind, the minutes in which it was refused.
+    minutes: BTreeMap<Refusal, VecDeque<MinuteCount>>,
 }
 
 impl RefusalLog {
@@ -41,18 +49,18 @@ impl RefusalLog {
         }
         let minutes = self.minutes.entry(refusal).or_default();
         match minutes.back_mut() {
-            Some((minute, count)) if *minute >= now_ms / MINUTE_MS => *count += 1,
-            _ => minutes.push_back((now_ms / MINUTE_MS, 1)),
+            Some(MinuteCount { minute, count }) if *minute >= now_ms / MINUTE_MS => *count += 1,
+            _ => minutes.push_back(MinuteCount { minute: now_ms / MINUTE_MS, count: 1 }),
         }
     }
 
     /// Forgets what is older than an hour, and returns the count of each kind.
     pub fn of_last_hour(&mut self, now_ms: u64) -> Vec<(Refusal, u64)> {
         self.minutes.retain(|_, minutes| {
-            minutes.retain(|(minute, _)| minute + MINUTES > now_ms / MINUTE_MS);
+            minutes.retain(|it| it.minute + MINUTES > now_ms / MINUTE_MS);
             !minutes.is_empty()
         });
-        let sum = |minutes: &VecDeque<(u64, u64)>| minutes.iter().map(|(_, count)| count).sum();
+        let sum = |minutes: &VecDeque<MinuteCount>| minutes.iter().map(|it| it.count).sum();
         self.minutes.iter().map(|(refusal, minutes)| (refusal.clone(), sum(minutes))).collect()
     }
 }

@@ -16,8 +16,10 @@ pub struct Preview {
     pub members: Vec<Share>,
     /// Copies between members, by ascending numbers.
     pub links: Vec<Link>,
-    /// The number of partitions before and after. A split moves no data.
-    pub partitions: (usize, usize),
+    /// The number of partitions before the change.
+    pub partitions_before: usize,
+    /// The number of partitions after the change. A split moves no data.
+    pub partitions_after: usize,
     /// Partitions with a replica change.
     pub replica_sets: usize,
     /// How many of these have so few live replicas that one more failure during the change stops
@@ -129,7 +131,8 @@ pub fn preview_phases(
     Preview {
         members: traffic.shares.into_values().collect(),
         links: traffic.links.into_iter().map(link).collect(),
-        partitions: (ring.partitions.len(), last.partitions.len()),
+        partitions_before: ring.partitions.len(),
+        partitions_after: last.partitions.len(),
         replica_sets,
         at_risk,
         zones_shared,

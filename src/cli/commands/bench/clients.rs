@@ -41,10 +41,15 @@ pub(super) struct Completion {
     pub outcome: Result<usize, RequestError>,
 }
 
+/// A client, and the number of its requests in flight.
+struct BusyClient {
+    handle: Client,
+    in_flight: usize,
+}
+
 /// The clients, and their requests in flight.
 pub(super) struct Clients {
-    /// Each client, and the number of its requests in flight.
-    clients: Vec<(Client, usize)>,
+    clients: Vec<BusyClient>,
     /// How many nodes were reachable at the start.
     pub nodes: usize,
     turn: usize,
@@ -86,7 +91,8 @@ impl Clients {
         let mut clients = Vec::new();
         for client in Vec::from_iter(opening) {
             let client = client.await?.without_backpressure();
-            clients.push((if args.endpoints_only { client.endpoints_only() } else { client }, 0));
+            let handle = if args.endpoints_only { client.endpoints_only() } else { client };
+            clients.push(BusyClient { handle, in_flight: 0 });
         }
         Ok(Clients { clients, nodes: reached, turn: 0, completions: async_channel::unbounded() })
     }
@@ -97,8 +103,8 @@ impl Clients {
         let count = self.clients.len();
         self.turn = (self.turn + 1) % count;
         let all = (0..count).map(|step| (self.turn + step) % count);
-        let with_room = all.filter(|at| self.clients[*at].1 < IN_FLIGHT_MAX);
-        with_room.take(CANDIDATES_MAX).min_by_key(|at| self.clients[*at].1)
+        let with_room = all.filter(|at| self.clients[*at].in_flight < IN_FLIGHT_MAX);
+        with_room.take(CANDIDATES_MAX).min_by_key(|at| self.clients[*at].in_flight)
     }
 
     /// Starts a request. While no node is reachable, it is tried again until `deadline`.
@@ -109,7 +115,7 @@ impl Clients {
         workload: &Arc<Workload>,
         deadline: Instant,
     ) {
-        let (handle, in_flight) = &mut self.clients[client];
+        let BusyClient { handle, in_flight } = &mut self.clients[client];
         *in_flight += 1;
         let (handle, workload) = (handle.clone(), Arc::clone(workload));
         let completions = self.completions.0.clone();
@@ -141,7 +147,7 @@ impl Clients {
         let rest = std::iter::from_fn(|| self.completions.1.try_recv().ok());
         let ended = Vec::from_iter(first.into_iter().chain(rest));
         for completion in &ended {
-            self.clients[completion.client].1 -= 1;
+            self.clients[completion.client].in_flight -= 1;
         }
         ended
     }

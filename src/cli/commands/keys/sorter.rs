@@ -18,9 +18,15 @@ const OVERHEAD: usize = 48;
 /// The number of chunks that are merged into one chunk of the next level.
 const MERGE_FAN_IN: usize = 32;
 
-/// A sort key, the key's number of values, and its types. The sort key is the bucket, a zero byte
-/// (which no bucket name contains), and the key.
-type Item = (Box<[u8]>, u16, KeyTypes);
+/// A key that is being sorted.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Item {
+    /// The bucket, a zero byte (which no bucket name contains), and the key.
+    order: Box<[u8]>,
+    /// The key's number of values.
+    siblings: u16,
+    types: KeyTypes,
+}
 
 /// Collects keys, and returns them in order.
 pub(super) struct Sorter {
@@ -49,7 +55,11 @@ impl Sorter {
     pub(super) fn add(&mut self, line: TypedKey) -> io::Result<()> {
         let order = [line.info.bucket.as_bytes(), &[0], &line.info.key].concat();
         self.bytes += order.len() + OVERHEAD;
-        self.items.push((order.into(), line.info.siblings, line.types));
+        self.items.push(Item {
+            order: order.into(),
+            siblings: line.info.siblings,
+            types: line.types,
+        });
         if self.bytes <= self.memory_limit {
             return Ok(());
         }
@@ -66,7 +76,7 @@ impl Sorter {
     fn sort(&mut self) {
         self.items.sort_unstable();
         self.items.truncate(self.most);
-        self.bytes = self.items.iter().map(|(order, ..)| order.len() + OVERHEAD).sum();
+        self.bytes = self.items.iter().map(|item| item.order.len() + OVERHEAD).sum();
     }
 
     fn add_chunk(&mut self, level: usize, chunk: File) -> io::Result<()> {
@@ -90,7 +100,7 @@ impl Sorter {
     }
 }
 
-fn line((order, siblings, types): Item) -> io::Result<TypedKey> {
+fn line(Item { order, siblings, types }: Item) -> io::Result<TypedKey> {
     let damaged = || io::Error::new(io::ErrorKind::InvalidData, "it is not as it was written");
     let end = order.iter().position(|byte| *byte == 0).ok_or_else(damaged)?;
     let bucket = String::from_utf8(order[..end].to_vec()).map_err(|_| damaged())?;
@@ -101,7 +111,7 @@ fn line((order, siblings, types): Item) -> io::Result<TypedKey> {
 fn write_chunk(items: impl Iterator<Item = io::Result<Item>>) -> io::Result<File> {
     let mut file = BufWriter::new(tempfile::tempfile()?);
     for item in items {
-        let (order, siblings, types) = item?;
+        let Item { order, siblings, types } = item?;
         file.write_all(&(order.len() as u32).to_le_bytes())?;
         file.write_all(&siblings.to_le_bytes())?;
         file.write_all(&[types.0])?;
@@ -122,7 +132,11 @@ fn read(file: &mut BufReader<File>) -> io::Result<Option<Item>> {
     let [a, b, c, d, siblings @ .., types] = head;
     let mut order = vec![0; u32::from_le_bytes([a, b, c, d]) as usize];
     file.read_exact(&mut order)?;
-    Ok(Some((order.into(), u16::from_le_bytes(siblings), KeyTypes(types))))
+    Ok(Some(Item {
+        order: order.into(),
+        siblings: u16::from_le_bytes(siblings),
+        types: KeyTypes(types),
+    }))
 }
 
 /// A k-way merge of sorted chunks.

@@ -7,7 +7,7 @@ use ringdove_protocol::ring::{NodeId, SLOTS};
 use ringdove_protocol::wire::control::{ControlMessage, RingId};
 use ringdove_protocol::wire::datagram::{ClusterSize, FoundingStage, Hello};
 
-use super::{Core, Phase, RingEvent};
+use super::{Core, FoundingHashes, Phase, RingEvent};
 use crate::control::event::Effect;
 use crate::control::gossip::Membership;
 use crate::control::register::Output;
@@ -120,7 +120,7 @@ impl Core {
 
     /// This member's hello to the node at an address.
     pub(in crate::control) fn member_hello(&self, members: &Membership, at: SocketAddr) -> Hello {
-        let (proposal, ring) = self.founded;
+        let FoundingHashes { proposal, ring } = self.founded;
         let stage = FoundingStage::Founded { cluster: members.ring.cluster, proposal, ring };
         // Keys are spread evenly over the slots, so this node's share gives an estimate of all.
         let held = members.held_slots;

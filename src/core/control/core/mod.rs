@@ -31,6 +31,7 @@ use super::local_node::seeds::Seeds;
 use super::register::{Register, quorum};
 use super::ring_analysis::progress_estimate::ProgressEstimate;
 use super::ring_analysis::step_times::StepTimes;
+use super::state::proposal::Proposal;
 use super::state::{ControlConfig, ControlState};
 
 use joiners::Joiner;
@@ -71,6 +72,19 @@ pub(super) enum RingEvent {
     Confirmed,
 }
 
+/// The hashes of the founding vote and its ring.
+#[derive(Debug, Clone, Copy, Default)]
+struct FoundingHashes {
+    proposal: u64,
+    ring: u64,
+}
+
+impl FoundingHashes {
+    fn of(vote: &Proposal) -> Self {
+        FoundingHashes { proposal: vote.hash(), ring: vote.ring().hash() }
+    }
+}
+
 /// The node, its votes, and what all parts share.
 #[derive(Debug)]
 pub(super) struct Core {
@@ -101,9 +115,8 @@ pub(super) struct Core {
     /// When each changing partition entered its current step.
     pub(super) step_times: StepTimes,
     pub(super) progress: ProgressEstimate,
-    /// The hashes of the founding vote and its ring, for founders that have not learnt the result
-    /// yet.
-    founded: (u64, u64),
+    /// What founders that have not learnt the result yet are told.
+    founded: FoundingHashes,
     /// The node that sent this one its first ring, and will be asked for the state of all members.
     pub(super) first_ring_from: Option<NodeId>,
     /// When this process became a member, or found that it is one.
@@ -121,7 +134,7 @@ pub(super) struct Core {
 impl Core {
     pub(super) fn new(config: ControlConfig, state: ControlState, seed: u64) -> Self {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
-        let founded = state.vote.as_ref().map_or((0, 0), |vote| (vote.hash(), vote.ring().hash()));
+        let founded = state.vote.as_ref().map(FoundingHashes::of).unwrap_or_default();
         let process_nonce = random.random();
         let register = Register::new(state.id, process_nonce, state.kept());
         let seeds = Seeds::new(&config.seeds);

@@ -33,8 +33,10 @@ pub(in crate::control) struct PersistState {
     awaited: Option<u64>,
     /// The disk's last refusal, while it refuses.
     refusal: Option<Refusal>,
-    /// The protocol that this node has committed to, and the number of the first state that has it.
-    protocol: (u16, u64),
+    /// The protocol that this node has committed to.
+    protocol: u16,
+    /// The number of the first state that has that protocol.
+    protocol_since: u64,
 }
 
 #[derive(Debug)]
@@ -79,8 +81,9 @@ impl Core {
         // version.
         self.me.state.keep(self.register.kept());
         self.register.handed_out(self.persistence.last);
-        if self.persistence.protocol.0 < self.me.state.protocol {
-            self.persistence.protocol = (self.me.state.protocol, self.persistence.last);
+        if self.persistence.protocol < self.me.state.protocol {
+            self.persistence.protocol = self.me.state.protocol;
+            self.persistence.protocol_since = self.persistence.last;
         }
         if awaited {
             self.persistence.awaited = Some(self.persistence.last);
@@ -117,10 +120,8 @@ impl Core {
             self.effects.push(Effect::Log(log::Level::Warn, sentence));
         }
         // The leader relies on a reported commitment, so it is reported only once it is durable.
-        if let (protocol, first) = self.persistence.protocol
-            && first <= number
-        {
-            self.me.committed = protocol;
+        if self.persistence.protocol_since <= number {
+            self.me.committed = self.persistence.protocol;
         }
         self.resume_after_persist(number);
         let mut out = Vec::new();

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use rand::RngExt;
 use ringdove_protocol::ring::{Ring, View};
 use ringdove_protocol::wire::control::ControlMessage;
-use ringdove_protocol::wire::gossip::DiskState;
 
-use super::{Core, PULL_INTERVAL, Phase};
+use super::{Core, FoundingHashes, PULL_INTERVAL, Phase};
 use crate::control::event::Effect;
 use crate::control::founding::{Founding, Pending};
-use crate::control::gossip::{LocalMember, Membership};
+use crate::control::gossip::{ChangingDetails, LocalMember, Membership};
 use crate::control::local_node::notice::codes;
 use crate::control::state::proposal::Proposal;
 
@@ -101,7 +100,7 @@ impl Core {
     /// Starts membership with a ring that is on the disk and names this node.
     pub(in crate::control) fn become_member(&mut self, ring: &Arc<Ring>) {
         if let Some(vote) = &self.me.state.vote {
-            self.founded = (vote.hash(), vote.ring().hash());
+            self.founded = FoundingHashes::of(vote);
         }
         let sentence = format!(
             "member of cluster {}, epoch {}, with {} members",
@@ -127,7 +126,7 @@ impl Core {
             cut_off_from: None,
             space: self.disk_space,
             disks: self.worst_disk(),
-            announced: (ring.epoch, 0, DiskState::Fine, false),
+            announced: ChangingDetails::initial(ring.epoch),
             version: 1,
             secret: self.secrecy.unwrap_or_default().newest,
             plain: self.secrecy.unwrap_or_default().lets_others_in(),

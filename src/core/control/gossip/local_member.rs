@@ -49,9 +49,8 @@ pub(in crate::control) struct LocalMember {
     pub expiry_backlog_s: u32,
     /// A member that runs, but to which this node cannot send data.
     pub cut_off_from: Option<MemberNumber>,
-    /// The details last gossiped: the ring's epoch and hash, the state of the disks, and whether
-    /// this node cannot lead.
-    pub announced: (Epoch, u64, DiskState, bool),
+    /// The details last gossiped.
+    pub announced: ChangingDetails,
     /// The version counter of those details.
     pub version: u64,
     /// The ID of this node's newest secret.
@@ -76,6 +75,22 @@ pub(in crate::control) struct LocalMember {
     pub addr_version: u64,
 }
 
+/// The details of a member that can change while it runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::control) struct ChangingDetails {
+    epoch: Epoch,
+    ring_hash: u64,
+    disks: DiskState,
+    cannot_lead: bool,
+}
+
+impl ChangingDetails {
+    /// The details of a member that has not gossiped any yet.
+    pub fn initial(epoch: Epoch) -> Self {
+        ChangingDetails { epoch, ring_hash: 0, disks: DiskState::Fine, cannot_lead: false }
+    }
+}
+
 impl LocalMember {
     pub fn claim(&self) -> Claim {
         let claim = Claim::alive(self.boot, self.incarnation);
@@ -96,8 +111,8 @@ impl LocalMember {
 
     pub fn details(&self) -> MemberDetails {
         let stamp = FactVersion { boot: self.boot, version: self.version };
-        let (epoch, ring, disks, unable) = self.announced;
-        MemberDetails { stamp, name: self.name.clone(), epoch, ring, disks, cannot_lead: unable }
+        let ChangingDetails { epoch, ring_hash: ring, disks, cannot_lead } = self.announced;
+        MemberDetails { stamp, name: self.name.clone(), epoch, ring, disks, cannot_lead }
     }
 
     pub fn digest(&self, of: MemberNumber) -> Digest {
@@ -108,8 +123,13 @@ impl LocalMember {
 
 impl Membership {
     /// The current values of the details that can change while this node runs.
-    pub(super) fn current_details(&self) -> (Epoch, u64, DiskState, bool) {
-        (self.ring.epoch, self.ring_hash, self.local.disks, self.local.cannot_lead)
+    pub(super) fn current_details(&self) -> ChangingDetails {
+        ChangingDetails {
+            epoch: self.ring.epoch,
+            ring_hash: self.ring_hash,
+            disks: self.local.disks,
+            cannot_lead: self.local.cannot_lead,
+        }
     }
 
     pub(super) fn head(&self, to: NodeId) -> GossipHeader {

@@ -67,7 +67,7 @@ use cluster_time::ClusterTime;
 use detector::Detector;
 use fingerprints::Fingerprints;
 use lane_checks::LaneChecks;
-pub(super) use local_member::LocalMember;
+pub(super) use local_member::{ChangingDetails, LocalMember};
 use reconcile::Reconciliation;
 pub(super) use remote_member::RemoteMember;
 use rumours::Rumours;

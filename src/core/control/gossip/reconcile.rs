@@ -51,8 +51,10 @@ pub(super) struct Reconciliation {
     next: Now,
     /// The last comparison that this node asked for.
     asked: Option<Comparison>,
-    /// Since when answers are counted, and how many there were.
-    counted: (Now, u32),
+    /// Since when answers are counted.
+    counted_since: Now,
+    /// How many answers there were since then.
+    answers: u32,
     /// When this node may next gossip new details of itself.
     details: Now,
 }
@@ -70,17 +72,19 @@ impl Reconciliation {
         Reconciliation {
             next: now,
             asked: None,
-            counted: (now, 0),
+            counted_since: now,
+            answers: 0,
             details: now + DETAILS_INTERVAL,
         }
     }
 
     fn may_answer(&mut self, now: Now) -> bool {
-        if now.saturating_sub(self.counted.0) >= COMPARE_INTERVAL {
-            self.counted = (now, 0);
+        if now.saturating_sub(self.counted_since) >= COMPARE_INTERVAL {
+            self.counted_since = now;
+            self.answers = 0;
         }
-        self.counted.1 += 1;
-        self.counted.1 <= MAX_ANSWERS_PER_SECOND
+        self.answers += 1;
+        self.answers <= MAX_ANSWERS_PER_SECOND
     }
 }
 

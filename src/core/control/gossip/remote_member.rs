@@ -22,6 +22,13 @@ const MAX_DATAGRAM_DELAY: Duration = Duration::from_secs(5);
 /// A member that still answers this long after its data lanes closed was not simply killed.
 const LANE_GRACE: Duration = Duration::from_secs(1);
 
+/// What tells the processes of a member apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Process {
+    boot: u64,
+    nonce: u64,
+}
+
 /// What is known of another member.
 #[derive(Debug)]
 pub(in crate::control) struct RemoteMember {
@@ -38,8 +45,8 @@ pub(in crate::control) struct RemoteMember {
     pub details: Option<MemberDetails>,
     /// The member's contribution to the fingerprint.
     pub fingerprint: u64,
-    /// The boot counter and process nonce of the member's latest process that was heard from.
-    process: Option<(u64, u64)>,
+    /// The member's latest process that was heard from.
+    process: Option<Process>,
     /// When this node learnt of the member's latest restart.
     restarted_at: Now,
     /// The member's highest known boot counter.
@@ -235,11 +242,11 @@ impl RemoteMember {
                 self.process.is_some() && now > self.restarted_at + MAX_DATAGRAM_DELAY;
             return Err(if self.duplicated { Ignored::Doubled } else { Ignored::Stale });
         }
-        let process = (head.boot, head.process_nonce);
+        let process = Process { boot: head.boot, nonce: head.process_nonce };
         match self.process {
             Some(known) if known == process => {}
             // Two processes with one boot counter were started from copies of one directory.
-            Some(known) if known.0 == head.boot => {
+            Some(known) if known.boot == head.boot => {
                 self.duplicated = true;
                 return Err(Ignored::Doubled);
             }
@@ -262,7 +269,7 @@ impl RemoteMember {
             self.boot = boot;
             self.stall = None;
             self.cut_off_from = None;
-            if self.process.is_some_and(|(known, _)| known < boot) {
+            if self.process.is_some_and(|known| known.boot < boot) {
                 self.restarted_at = now;
             }
         }

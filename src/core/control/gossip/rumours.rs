@@ -23,14 +23,19 @@ pub(super) struct Rumours {
     order: u64,
 }
 
-/// The sort key of the queue: how often a rumour was sent, then its age, the newest first.
-type Priority = (u32, u64);
+/// The sort key of the queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Priority {
+    times_sent: u32,
+    /// Lower for newer rumours.
+    age: u64,
+}
 
 impl Rumours {
     /// Queues a rumour about a member, replacing any earlier one.
     pub fn start(&mut self, of: MemberNumber) {
         self.order += 1;
-        self.put(of, (0, u64::MAX - self.order));
+        self.put(of, Priority { times_sent: 0, age: u64::MAX - self.order });
     }
 
     fn put(&mut self, of: MemberNumber, place: Priority) {
@@ -73,9 +78,9 @@ impl Rumours {
             taken.push(news);
         }
         for news in &taken {
-            let (told, order) = self.slots[&news.of];
-            if told + 1 < limit {
-                self.put(news.of, (told + 1, order));
+            let Priority { times_sent, age } = self.slots[&news.of];
+            if times_sent + 1 < limit {
+                self.put(news.of, Priority { times_sent: times_sent + 1, age });
             } else {
                 self.end(news.of);
             }

@@ -47,7 +47,7 @@ fn voice(ring: &Ring) -> LocalMember {
         cut_off_from: None,
         space: None,
         disks: DiskState::Fine,
-        announced: (ring.epoch, 0, DiskState::Fine, false),
+        announced: ChangingDetails::initial(ring.epoch),
         version: 1,
         secret: 0,
         plain: false,

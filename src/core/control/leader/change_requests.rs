@@ -45,6 +45,24 @@ const MAX_OUTCOMES: usize = 256;
 /// A leader's answer to a change.
 type Verdict = Result<ChangeOutcome, FailureReason>;
 
+/// A client that waits for a forced epoch to reach the disk.
+#[derive(Debug)]
+struct ForcedEpoch {
+    /// The ID of the client's question.
+    waits: u64,
+    epoch: Epoch,
+    until: Now,
+}
+
+/// A request that the leader has finished.
+#[derive(Debug, Clone)]
+struct FinishedRequest {
+    from: NodeId,
+    /// The requesting node's number for it.
+    number: u64,
+    outcome: Verdict,
+}
+
 /// The change requests in flight, both as the node that received them and as the leader.
 #[derive(Debug, Default)]
 pub(in crate::control) struct ChangeRequests {
@@ -52,10 +70,10 @@ pub(in crate::control) struct ChangeRequests {
     pending: BTreeMap<u64, PendingChange>,
     /// Requests that this node must have decided as the leader, in order of arrival.
     queue: VecDeque<QueuedChange>,
-    /// Clients that wait for a forced epoch to reach the disk, each with its deadline.
-    forced: Vec<(u64, Epoch, Now)>,
-    /// Outcomes of finished requests, by requesting node and request number.
-    outcomes: VecDeque<(NodeId, u64, Verdict)>,
+    /// Clients that wait for a forced epoch to reach the disk.
+    forced: Vec<ForcedEpoch>,
+    /// The outcomes of recent requests.
+    outcomes: VecDeque<FinishedRequest>,
 }
 
 #[derive(Debug)]
@@ -157,7 +175,7 @@ impl ChangeRequests {
             // A timeout is never a refusal: a leader may still decide the change.
             self.answer(core, number, Outcome::Undecided(why));
         }
-        for (waits, epoch, _) in self.forced.extract_if(.., |(.., until)| now >= *until) {
+        for ForcedEpoch { waits, epoch, .. } in self.forced.extract_if(.., |it| now >= it.until) {
             let why = format!(
                 "epoch {epoch} is forced, and takes effect once this node's disk has saved it"
             );
@@ -206,10 +224,9 @@ impl ChangeRequests {
         from: NodeId,
         wanted: ChangeRequest,
     ) {
-        let ended =
-            self.outcomes.iter().find(|(by, number, _)| (*by, *number) == (from, wanted.number));
+        let ended = self.outcomes.iter().find(|it| (it.from, it.number) == (from, wanted.number));
         // The outcome may have been lost on its way. Repeat it, and do not apply the change twice.
-        if let Some((_, number, outcome)) = ended.cloned() {
+        if let Some(FinishedRequest { number, outcome, .. }) = ended.cloned() {
             return self.send_outcome(core, from, number, outcome);
         }
         let until = core.me.now + NO_LEADER_TIMEOUT * core.me.timeout_factor;
@@ -325,8 +342,8 @@ impl ChangeRequests {
         before: Option<&Ring>,
         ring: &Ring,
     ) {
-        let here = |(_, epoch, _): &mut (u64, Epoch, Now)| *epoch <= ring.epoch;
-        for (waits, ..) in self.forced.extract_if(.., here) {
+        let here = |it: &mut ForcedEpoch| it.epoch <= ring.epoch;
+        for ForcedEpoch { waits, .. } in self.forced.extract_if(.., here) {
             core.effects.push(Effect::Answer(waits, Outcome::Decided(changed(ring, true))));
         }
         let hash = ring.hash();
@@ -353,7 +370,11 @@ impl ChangeRequests {
         if self.outcomes.len() == MAX_OUTCOMES {
             self.outcomes.pop_front();
         }
-        self.outcomes.push_back((first.from, first.wanted.number, outcome.clone()));
+        self.outcomes.push_back(FinishedRequest {
+            from: first.from,
+            number: first.wanted.number,
+            outcome: outcome.clone(),
+        });
         self.send_outcome(core, first.from, first.wanted.number, outcome);
     }
 
@@ -385,7 +406,7 @@ impl ChangeRequests {
 
     /// Makes a client wait until a forced epoch is on the disk, or until the deadline.
     pub(in crate::control) fn wait_for(&mut self, waits: u64, epoch: Epoch, until: Now) {
-        self.forced.push((waits, epoch, until));
+        self.forced.push(ForcedEpoch { waits, epoch, until });
     }
 }
 

@@ -32,7 +32,7 @@ use crate::control::ring_analysis::zones::final_zone;
 
 /// The range, in seconds, from which the timeout of a Paxos attempt is drawn. Disks may be slow, so
 /// the timeout doubles with each attempt, up to `MAX_RETRY_DOUBLINGS` times.
-const RETRY_SECONDS: (f64, f64) = (0.5, 2.0);
+const RETRY_SECONDS: std::ops::Range<f64> = 0.5..2.0;
 const MAX_RETRY_DOUBLINGS: u32 = 4;
 /// How long the leader waits for more nodes after one became ready, and how long it waits in all.
 /// Partitions that are planned for all new nodes at once move only once.
@@ -284,7 +284,7 @@ impl RingDriver {
         };
         // A random, growing timeout keeps two leaders from preempting each other's ballots for
         // ever.
-        let wait = core.random.random_range(RETRY_SECONDS.0..RETRY_SECONDS.1);
+        let wait = core.random.random_range(RETRY_SECONDS);
         let wait = wait * f64::from(1 << self.attempts.min(MAX_RETRY_DOUBLINGS));
         leadership.note_failed_attempts(core, self.attempts);
         self.attempts += 1;

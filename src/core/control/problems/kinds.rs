@@ -15,6 +15,13 @@ use crate::control::founding::Waiting;
 use crate::control::local_node::notice::{Notice, Severity};
 use crate::control::register::Fork;
 
+/// A member and another zone for it, as a command names them.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(in crate::control) struct ZoneChange {
+    pub member: String,
+    pub zone: String,
+}
+
 /// Something that is wrong, or that takes time. Members are given by their display names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::control) enum Problem {
@@ -214,7 +221,7 @@ pub(in crate::control) enum Problem {
         names: Vec<String>,
         zone: String,
         with_zone: Option<Copies>,
-        example: (String, String),
+        example: ZoneChange,
     },
 }
 

@@ -11,6 +11,15 @@ use ringdove_protocol::ring::{MemberNumber, NodeId, Ring};
 
 use crate::control::ring_analysis::member_names::{command_name, name};
 
+/// A member that can replace the one that is down.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Heir {
+    addr: SocketAddr,
+    /// The ID of the member that is down.
+    old: NodeId,
+    new: NodeId,
+}
+
 /// What can be done about members that are down.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::control) struct RecoveryAdvice {
@@ -21,9 +30,7 @@ pub(in crate::control) struct RecoveryAdvice {
     remove: Vec<String>,
     /// Whether removing them gives up data that only they have.
     lost: bool,
-    /// A member that can replace the one that is down: its address, and the IDs of the old and the
-    /// new one.
-    heir: Option<Box<(SocketAddr, NodeId, NodeId)>>,
+    heir: Option<Box<Heir>>,
 }
 
 impl RecoveryAdvice {
@@ -58,12 +65,15 @@ impl RecoveryAdvice {
 
     /// The advice for a member whose data has joined again as another member, which runs at `addr`.
     pub fn replace(old: NodeId, new: NodeId, addr: SocketAddr) -> Self {
-        RecoveryAdvice { heir: Some(Box::new((addr, old, new))), ..RecoveryAdvice::default() }
+        RecoveryAdvice {
+            heir: Some(Box::new(Heir { addr, old, new })),
+            ..RecoveryAdvice::default()
+        }
     }
 
     /// The advice as sentences.
     pub fn words(&self) -> String {
-        if let Some((addr, old, new)) = self.heir.as_deref() {
+        if let Some(Heir { addr, old, new }) = self.heir.as_deref() {
             return format!(
                 "Unless it will return, let {addr} replace it: `ringdove apply replace {old} {new}`. Add --lost if its disk is gone."
             );

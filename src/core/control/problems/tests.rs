@@ -9,7 +9,7 @@ use ringdove_protocol::wire::datagram::{ClusterSize, JoinRefusal};
 use ringdove_protocol::wire::gossip::{DiskState, StallCause};
 
 use super::cluster_seen::ClusterSeen;
-use super::kinds::{Holdback, Problem, Rejoin, RetirementBlocker, Stall};
+use super::kinds::{Holdback, Problem, Rejoin, RetirementBlocker, Stall, ZoneChange};
 use super::recovery_advice::RecoveryAdvice;
 use crate::control::founding::Waiting;
 use crate::control::local_node::notice::Severity;
@@ -67,7 +67,7 @@ fn samples() -> Vec<Problem> {
         names: vec![name.clone(); 9],
         zone: zone.to_owned(),
         with_zone,
-        example: (name.clone(), "east".to_owned()),
+        example: ZoneChange { member: name.clone(), zone: "east".to_owned() },
     };
     let mut samples = vec![
         Problem::CopiesChange { from: Copies::Total(3), to: by_zone.clone() },

@@ -5,7 +5,7 @@
 use ringdove_protocol::ring::Copies;
 use ringdove_protocol::shell;
 
-use super::kinds::Problem;
+use super::kinds::{Problem, ZoneChange};
 use crate::control::ring_analysis::member_names::listed;
 
 /// The fact, the effect and the remedy of a problem; `None` if its text is not in this module.
@@ -27,7 +27,12 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
         Problem::FewMembers { zone, members, copies, fitting } => {
             few_members(zone.as_deref(), *members, *copies, fitting)
         }
-        Problem::NoCopiesInZone { names, zone, with_zone, example: (member, other) } => [
+        Problem::NoCopiesInZone {
+            names,
+            zone,
+            with_zone,
+            example: ZoneChange { member, zone: other },
+        } => [
             format!(
                 "{} {} in {}.",
                 listed(names),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use ringdove_protocol::ring::{COPIES_MAX, Copies, Member, Settings};
 
 use super::diagnosis::Diagnosis;
-use super::kinds::Problem;
+use super::kinds::{Problem, ZoneChange};
 use super::{Found, Subject};
 use crate::control::ring_analysis::member_names::command_name;
 use crate::control::ring_analysis::zones::{groups, short_groups, zones_without_copies};
@@ -67,7 +67,7 @@ impl Diagnosis<'_> {
             zone: zone.to_owned(),
             // This fails for members without a zone, and if there is no room for another copy.
             with_zone: Some(Copies::ByZone(by_zone)).filter(|copies| copies.check().is_ok()),
-            example: (command_name(self.ring, *numbers.first()?), other),
+            example: ZoneChange { member: command_name(self.ring, *numbers.first()?), zone: other },
         };
         Some(problem.of(Subject::Members(numbers)))
     }

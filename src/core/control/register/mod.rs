@@ -140,6 +140,14 @@ impl Fork {
     }
 }
 
+/// A write of the control state.
+#[derive(Debug, Clone, Copy)]
+struct StateWrite {
+    number: u64,
+    /// The version of the register that it saves.
+    version: u64,
+}
+
 /// One node's Paxos state, as proposer, acceptor and learner.
 #[derive(Debug)]
 pub struct Register {
@@ -151,8 +159,8 @@ pub struct Register {
     mark: Option<RingId>,
     /// A counter of the changes to the durable state.
     version: u64,
-    /// The writes in flight: each one's number, with the version that it saves.
-    in_flight: VecDeque<(u64, u64)>,
+    /// The writes in flight.
+    in_flight: VecDeque<StateWrite>,
     /// The last version that is on the disk.
     durable: u64,
     /// Outputs that wait for a version to be on the disk.
@@ -215,18 +223,18 @@ impl Register {
 
     /// Whether the durable state has changed since its last write was started.
     pub fn unwritten(&self) -> bool {
-        self.in_flight.back().map_or(self.durable, |(_, version)| *version) < self.version
+        self.in_flight.back().map_or(self.durable, |write| write.version) < self.version
     }
 
     /// Notes that the durable state is being written under this number. Numbers ascend.
     pub fn handed_out(&mut self, number: u64) {
-        self.in_flight.push_back((number, self.version));
+        self.in_flight.push_back(StateWrite { number, version: self.version });
     }
 
     /// Notes that the writes up to this number are fsynced, and releases the outputs that waited
     /// for them.
     pub fn persisted(&mut self, number: u64, out: &mut Vec<Output>) {
-        while let Some((first, version)) = self.in_flight.front().copied()
+        while let Some(StateWrite { number: first, version }) = self.in_flight.front().copied()
             && first <= number
         {
             self.in_flight.pop_front();
@@ -238,7 +246,7 @@ impl Register {
     /// Notes that the write with this number has failed, so that the state is
     /// [`Register::unwritten`] again.
     pub fn refused(&mut self, number: u64) {
-        self.in_flight.retain(|(handed, _)| *handed != number);
+        self.in_flight.retain(|write| write.number != number);
     }
 
     /// Releases outputs that need not wait any more.

@@ -12,7 +12,7 @@ use ringdove_protocol::wire::{
 };
 
 use super::super::glob;
-use super::subscriptions::{Kind, SubscriptionChanges};
+use super::subscriptions::{Kind, SubscriptionChange, SubscriptionChanges};
 
 /// The IDs of the connections that have subscribed to each channel and pattern.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ pub struct ChannelIndex {
 impl ChannelIndex {
     /// Records the subscriptions that a connection has begun and ended.
     pub fn apply(&mut self, connection: u64, changes: SubscriptionChanges) {
-        for (kind, name, is_subscribed) in changes.0 {
+        for SubscriptionChange { kind, name, is_subscribed } in changes.0 {
             let names = match kind {
                 Kind::Channel => &mut self.channels,
                 Kind::Pattern => &mut self.patterns,

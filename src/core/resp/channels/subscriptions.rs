@@ -29,9 +29,17 @@ pub struct Subscriptions {
     changes: SubscriptionChanges,
 }
 
+/// A subscription that has begun or ended.
+#[derive(Debug)]
+pub(super) struct SubscriptionChange {
+    pub(super) kind: Kind,
+    pub(super) name: Bytes,
+    pub(super) is_subscribed: bool,
+}
+
 /// Subscriptions that a connection has begun (`true`) or ended, in order.
 #[derive(Debug, Default)]
-pub struct SubscriptionChanges(pub(super) Vec<(Kind, Bytes, bool)>);
+pub struct SubscriptionChanges(pub(super) Vec<SubscriptionChange>);
 
 /// How a subscription names its channels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,14 +95,14 @@ impl Subscriptions {
         self.added += 1;
         self.bytes += OVERHEAD_BYTES + name.len();
         self.names[kind as usize].insert(name.clone(), self.added);
-        self.changes.0.push((kind, name, true));
+        self.changes.0.push(SubscriptionChange { kind, name, is_subscribed: true });
     }
 
     /// Ends a subscription, if it exists.
     pub fn remove(&mut self, kind: Kind, name: &[u8]) {
         if let Some((name, _)) = self.names[kind as usize].remove_entry(name) {
             self.bytes -= OVERHEAD_BYTES + name.len();
-            self.changes.0.push((kind, name, false));
+            self.changes.0.push(SubscriptionChange { kind, name, is_subscribed: false });
         }
     }
 

@@ -32,9 +32,7 @@ pub struct Command {
     pub name: &'static str,
     /// The number of arguments, including the name. A negative number means at least that many.
     arity: i64,
-    /// The positions of the first and the last key, and the step between keys. A last position of
-    /// -1 means the last argument.
-    keys: (i64, i64, i64),
+    keys: KeyPositions,
     kind: Kind,
     /// Starts the command on its own. Without this, its plan is run.
     begin: Option<Begin>,
@@ -103,7 +101,7 @@ impl Command {
     const fn new(
         name: &'static str,
         arity: i64,
-        keys: (i64, i64, i64),
+        keys: KeyPositions,
         kind: Kind,
         begin: Begin,
     ) -> Self {
@@ -135,14 +133,14 @@ impl Command {
 
     /// A command that runs a script. Its arguments say whether it has a key.
     const fn script(name: &'static str, kind: Kind) -> Self {
-        Command { keys: SCRIPT, ..Command::typed(name, -3, kind, scripts::eval) }
+        Command { keys: counted_from(3), ..Command::typed(name, -3, kind, scripts::eval) }
     }
 
     /// A command that only a serial bucket has.
     const fn serial(
         name: &'static str,
         arity: i64,
-        keys: (i64, i64, i64),
+        keys: KeyPositions,
         kind: Kind,
         plan: Translate,
     ) -> Self {
@@ -154,7 +152,7 @@ impl Command {
     }
 
     /// A pop that waits. Its plan does not, as in a transaction or a script of Redis.
-    const fn blocking(name: &'static str, arity: i64, keys: (i64, i64, i64)) -> Self {
+    const fn blocking(name: &'static str, arity: i64, keys: KeyPositions) -> Self {
         Command {
             begin: Some(blocking::begin),
             ..Command::serial(name, arity, keys, Kind::Blocks, blocking::plan)
@@ -229,12 +227,12 @@ impl Command {
     /// Whether the command only reads keys that it names, and is no script.
     #[inline]
     pub fn looks_up_keys(&self) -> bool {
-        self.kind == Kind::Reads && self.keys.2 > 0
+        self.kind == Kind::Reads && self.keys.step > 0
     }
 
     /// The position of the argument that says how many keys follow it, if there is one.
     fn key_count_at(&self) -> Option<usize> {
-        (self.keys.2 == COUNTED).then(|| self.keys.0 as usize - 1)
+        (self.keys.step == COUNTED).then(|| self.keys.first as usize - 1)
     }
 
     /// Whether the command takes this many arguments, including its name.
@@ -272,7 +270,7 @@ impl Command {
         flags.extend(command_flags::of(self.name).map(Reply::Simple));
         let are_movable = self.key_count_at().is_some();
         flags.extend(are_movable.then_some(Reply::Simple("movablekeys")));
-        let (first, last, step) = if are_movable { NONE } else { self.keys };
+        let KeyPositions { first, last, step } = if are_movable { NONE } else { self.keys };
         Reply::Array(vec![
             Reply::text(self.name.to_lowercase()),
             Reply::Number(self.arity),
@@ -289,14 +287,30 @@ impl Command {
     }
 }
 
-const NONE: (i64, i64, i64) = (0, 0, 0);
-const ONE: (i64, i64, i64) = (1, 1, 1);
-const ALL: (i64, i64, i64) = (1, -1, 1);
-const TWO: (i64, i64, i64) = (1, 2, 1);
-const ALL_BUT_LAST: (i64, i64, i64) = (1, -2, 1);
+/// Where a command has its keys, as `COMMAND INFO` says it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct KeyPositions {
+    first: i64,
+    /// A negative position counts from the end: -1 is the last argument.
+    last: i64,
+    step: i64,
+}
+
+const NONE: KeyPositions = KeyPositions { first: 0, last: 0, step: 0 };
+const ONE: KeyPositions = KeyPositions { first: 1, last: 1, step: 1 };
+const SECOND: KeyPositions = KeyPositions { first: 2, last: 2, step: 1 };
+const TWO: KeyPositions = KeyPositions { first: 1, last: 2, step: 1 };
+const ALL: KeyPositions = KeyPositions { first: 1, last: -1, step: 1 };
+const ALL_BUT_LAST: KeyPositions = KeyPositions { first: 1, last: -2, step: 1 };
+/// Keys alternate with their values.
+const PAIRS: KeyPositions = KeyPositions { first: 1, last: -1, step: 2 };
 /// In place of the step: the argument before the first key says how many there are.
 const COUNTED: i64 = -1;
-const SCRIPT: (i64, i64, i64) = (3, -1, COUNTED);
+
+/// As many keys from `first` on as the argument before it says.
+const fn counted_from(first: i64) -> KeyPositions {
+    KeyPositions { first, last: -1, step: COUNTED }
+}
 
 /// All commands. The most frequent come first, because look-ups search linearly.
 pub static COMMANDS: &[Command] = &[
@@ -310,7 +324,7 @@ pub static COMMANDS: &[Command] = &[
     Command::typed("SADD", -3, Kind::Writes, set::sadd).batched(Update),
     Command::typed("HGETALL", 2, Kind::Reads, collection::all).batched(Read),
     Command::new("MGET", -2, ALL, Kind::Reads, string::mget).or(string::plan_mget),
-    Command::new("MSET", -3, (1, -1, 2), Kind::Writes, string::mset).or(string::plan_mset),
+    Command::new("MSET", -3, PAIRS, Kind::Writes, string::mset).or(string::plan_mset),
     Command::new("SETEX", 4, ONE, Kind::Writes, string::setex)
         .or(string::plan_setex)
         .batched(Overwrite),
@@ -446,11 +460,11 @@ pub static COMMANDS: &[Command] = &[
     Command::blocking("BRPOPLPUSH", 4, TWO),
     Command::blocking("BZPOPMIN", -3, ALL_BUT_LAST),
     Command::blocking("BZPOPMAX", -3, ALL_BUT_LAST),
-    Command::serial("LMPOP", -4, (2, -1, COUNTED), Kind::Changes, blocking::plan),
-    Command::serial("ZMPOP", -4, (2, -1, COUNTED), Kind::Changes, blocking::plan),
-    Command::blocking("BLMPOP", -5, (3, -1, COUNTED)),
-    Command::blocking("BZMPOP", -5, (3, -1, COUNTED)),
-    Command::serial("MSETNX", -3, (1, -1, 2), Kind::Writes, string::msetnx),
+    Command::serial("LMPOP", -4, counted_from(2), Kind::Changes, blocking::plan),
+    Command::serial("ZMPOP", -4, counted_from(2), Kind::Changes, blocking::plan),
+    Command::blocking("BLMPOP", -5, counted_from(3)),
+    Command::blocking("BZMPOP", -5, counted_from(3)),
+    Command::serial("MSETNX", -3, PAIRS, Kind::Writes, string::msetnx),
     Command::serial("RENAMENX", 3, TWO, Kind::Changes, key::plan_rename),
     Command::new("FLUSHDB", -1, NONE, Kind::Writes, databases::flushdb),
     Command::new("SCAN", -2, NONE, Kind::Reads, scan::scan),
@@ -460,7 +474,7 @@ pub static COMMANDS: &[Command] = &[
     Command::new("RD.SET", -3, ONE, Kind::Writes, rd::set),
     Command::new("RD.DEL", -2, ONE, Kind::Writes, rd::del),
     Command::new("RD.WATCH", -2, ONE, Kind::Waits, rd::watch::watch),
-    Command::new("RD.LEASE", -3, (2, 2, 1), Kind::Writes, rd::leases::lease),
+    Command::new("RD.LEASE", -3, SECOND, Kind::Writes, rd::leases::lease),
     Command::new("RD.SIBLINGS", -1, NONE, Kind::Reads, rd::siblings),
     Command::new("RD.LEVEL", -1, NONE, Kind::Connection, rd::levels),
     Command::new("RD.BUCKET", -1, NONE, Kind::Connection, rd::bucket),
@@ -711,8 +725,11 @@ pub struct Footprint {
     pub uses_data: bool,
     /// Whether the command concerns all keys, or the connection.
     is_global: bool,
-    /// The position of the first key, the number of keys, and the step between them.
-    keys: (usize, usize, usize),
+    /// The position of the first key.
+    first_key: usize,
+    key_count: usize,
+    /// The distance between the positions of two keys.
+    key_step: usize,
 }
 
 impl Footprint {
@@ -722,7 +739,8 @@ impl Footprint {
             return Footprint::default();
         };
         let command = &COMMANDS[index];
-        let (kind, (first, last, step)) = (command.kind, command.keys);
+        let kind = command.kind;
+        let KeyPositions { first, last, step } = command.keys;
         let count = arguments.len() as i64;
         let last = if last < 0 { count + last } else { last.min(count - 1) };
         let keys = match command.key_count_at() {
@@ -745,7 +763,9 @@ impl Footprint {
             ),
             uses_data: command.uses_data(),
             is_global: kind == Kind::Connection || command.keys == NONE && kind != Kind::Other,
-            keys: (first as usize, keys as usize, step.unsigned_abs() as usize),
+            first_key: first as usize,
+            key_count: keys as usize,
+            key_step: step.unsigned_abs() as usize,
         }
     }
 
@@ -758,12 +778,12 @@ impl Footprint {
 
     /// The number of keys that the command names.
     pub fn key_count(&self) -> usize {
-        self.keys.1
+        self.key_count
     }
 
     /// The keys that the command names.
     pub fn keys<'a>(&self, arguments: &'a Arguments) -> impl Iterator<Item = &'a Bytes> + use<'a> {
-        let (first, count, step) = self.keys;
+        let Footprint { first_key: first, key_count: count, key_step: step, .. } = *self;
         (0..count).map(move |key| &arguments[first + key * step])
     }
 
@@ -781,7 +801,7 @@ impl Footprint {
 
     /// The hashes of the command's distinct keys, or none if it runs alone.
     pub fn tokens(&self, arguments: &Arguments) -> Vec<Token> {
-        let (first, count, step) = self.keys;
+        let Footprint { first_key: first, key_count: count, key_step: step, .. } = *self;
         let places = (0..if self.runs_alone() { 0 } else { count }).map(|key| first + key * step);
         let mut tokens: Vec<_> = places.map(|at| lock_of(&arguments[at])).collect();
         tokens.sort_unstable();

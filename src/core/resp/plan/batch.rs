@@ -78,11 +78,20 @@ struct Planned {
     replies: Vec<Option<Reply>>,
 }
 
+/// Where a call belongs.
+#[derive(Debug, Clone, Copy)]
+struct CallPlace {
+    /// The index of its command in `planned`.
+    command: usize,
+    /// Its index among that command's calls.
+    call: usize,
+}
+
 #[derive(Default)]
 struct Part {
     calls: Vec<Call>,
-    /// For each call, the index of its command in `planned`, and its index in that command.
-    places: Vec<(usize, usize)>,
+    /// Where each call belongs.
+    places: Vec<CallPlace>,
 }
 
 impl Batch {
@@ -283,7 +292,7 @@ impl Batch {
                         self.parts.len() - 1
                     });
                     self.parts[at].calls.push(call);
-                    self.parts[at].places.push((command, place));
+                    self.parts[at].places.push(CallPlace { command, call: place });
                 }
                 Planned { combine: plan.combine, is_divisible, replies }
             }));
@@ -297,13 +306,8 @@ impl Batch {
         }
     }
 
-    fn end_part(
-        &mut self,
-        sequence: CallSequence,
-        places: &[(usize, usize)],
-        settings: &mut Settings,
-    ) {
-        for (call, (command, _)) in sequence.done.iter().zip(places) {
+    fn end_part(&mut self, sequence: CallSequence, places: &[CallPlace], settings: &mut Settings) {
+        for (call, CallPlace { command, .. }) in sequence.done.iter().zip(places) {
             let index = self.replies.len() + command;
             self.script_messages.extend(std::iter::repeat_n(index, call.messages));
         }
@@ -314,9 +318,9 @@ impl Batch {
             reply
         });
         let failed = sequence.failure.iter().flat_map(|(error, calls)| vec![error.clone(); *calls]);
-        for (reply, (command, place)) in done.chain(failed).zip(places) {
+        for (reply, CallPlace { command, call }) in done.chain(failed).zip(places) {
             if let Ok(planned) = &mut self.planned[*command] {
-                planned.replies[*place] = Some(reply);
+                planned.replies[*call] = Some(reply);
             }
         }
         self.wrote |= sequence.wrote;

@@ -45,6 +45,22 @@ use crate::shard::replies::sizes::set_bytes;
 /// The most slots that one round asks a peer about.
 const SLOTS_PER_ROUND: usize = 1_024;
 
+/// A report that waits for an fsync.
+#[derive(Debug)]
+struct WaitingReport {
+    to: MemberNumber,
+    head: Head,
+    reports: Reports,
+}
+
+/// The newest epoch that a member has shown for a class of slots.
+#[derive(Debug)]
+struct NewestEpoch {
+    from: MemberNumber,
+    class: u16,
+    epoch: Epoch,
+}
+
 /// The state of folding: the peers' reports, and the newest ring that each peer has had.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Folding {
@@ -56,13 +72,13 @@ pub(in crate::shard) struct Folding {
     /// The ID of the last request to each peer, by class of slots, and the last slot in it.
     asked: BTreeMap<(MemberNumber, u16), (Option<u64>, Slot)>,
     /// This shard's reports that wait for an fsync.
-    waiting: BTreeMap<u64, (MemberNumber, Head, Reports)>,
+    waiting: BTreeMap<u64, WaitingReport>,
     next: u64,
     /// The newest ring that each member is known to have had, by class of slots, because the shards
     /// of a member learn of a ring one by one.
     epochs: BTreeMap<(MemberNumber, u16), Epoch>,
     /// The entries of `epochs` that were looked up last, because every frame needs one.
-    epoch_cache: Vec<(MemberNumber, u16, Epoch)>,
+    epoch_cache: Vec<NewestEpoch>,
 }
 
 /// Large enough for the other replicas in a typical cluster.
@@ -94,9 +110,10 @@ impl Folding {
     /// classes.
     #[inline]
     fn newest_epoch(&mut self, from: MemberNumber, class: u16, epoch: Epoch) -> Epoch {
-        let known = self.epoch_cache.iter().find(|latest| (latest.0, latest.1) == (from, class));
-        if let Some((_, _, newest)) = known.filter(|(_, _, newest)| epoch <= *newest) {
-            return *newest;
+        let known =
+            self.epoch_cache.iter().find(|latest| (latest.from, latest.class) == (from, class));
+        if let Some(newest) = known.filter(|newest| epoch <= newest.epoch) {
+            return newest.epoch;
         }
         self.cache_newest(from, class, epoch)
     }
@@ -106,8 +123,8 @@ impl Folding {
     #[inline(never)]
     fn cache_newest(&mut self, from: MemberNumber, class: u16, epoch: Epoch) -> Epoch {
         let newest = self.look_up_newest(from, class, epoch);
-        self.epoch_cache.retain(|latest| (latest.0, latest.1) != (from, class));
-        self.epoch_cache.insert(0, (from, class, newest));
+        self.epoch_cache.retain(|latest| (latest.from, latest.class) != (from, class));
+        self.epoch_cache.insert(0, NewestEpoch { from, class, epoch: newest });
         self.epoch_cache.truncate(EPOCH_CACHE_SIZE);
         newest
     }
@@ -261,14 +278,15 @@ impl Folding {
         self.next += 1;
         let id = self.next;
         let listed = core.store.retired().count();
-        self.waiting.insert(id, (from, head, Reports { listed, reports }));
+        self.waiting
+            .insert(id, WaitingReport { to: from, head, reports: Reports { listed, reports } });
         // The peer folds on the strength of this report, so a crash must not undo it.
         core.when_synced(AfterFsync::FoldReport(id));
     }
 
     /// Sends a report whose contents are durable now, or drops it if the fsync failed.
     pub(in crate::shard) fn send_fold_report(&mut self, core: &mut Core, id: u64, durable: bool) {
-        if let Some((to, head, reports)) = self.waiting.remove(&id)
+        if let Some(WaitingReport { to, head, reports }) = self.waiting.remove(&id)
             && durable
         {
             core.send_comparison(to, head, reports.reports.len(), PeerMessage::Closing(reports));

@@ -12,7 +12,7 @@ use ringdove_protocol::wire::{
 use super::group::{Group, Job};
 use super::{Coordinator, plain_in_serial};
 use crate::shard::get::Purpose;
-use crate::shard::in_flight::typed::{ReplyForm, timeout_ms};
+use crate::shard::in_flight::typed::{ReplyForm, Survey, timeout_ms};
 use crate::shard::replies::ReplyTo;
 
 /// The answer of a write that is done, or of one whose outcome is unknown.
@@ -130,7 +130,7 @@ impl Coordinator<'_> {
                     self.fail_job(job, group.token, FailureReason::ExpiryNotConfirmed)
                 }
                 _ => {
-                    let (answered, needed) = group.survey.answered;
+                    let Survey { answered, needed, .. } = group.survey;
                     job.is_short |=
                         is_unknown || answered < needed || batch.is_some_and(PutReply::is_short);
                     job.is_short &= options.available;
@@ -159,9 +159,11 @@ impl Coordinator<'_> {
             Some(reply) => {
                 put_reply(Outcome::Ok, (below_level(reply.owners, reply.needed), reply.needed))
             }
-            None if is_serial => put_reply(Outcome::Ok, group.survey.answered),
+            None if is_serial => {
+                put_reply(Outcome::Ok, (group.survey.answered, group.survey.needed))
+            }
             None if is_short => {
-                let (answered, needed) = group.survey.answered;
+                let Survey { answered, needed, .. } = group.survey;
                 put_reply(Outcome::Ok, (below_level(answered, needed), needed.max(1)))
             }
             None => put_reply(Outcome::Ok, (0, 0)),
@@ -181,9 +183,7 @@ impl Coordinator<'_> {
             ReplyForm::Overwrite(_) if is_serial => {
                 plain_in_serial::written(results, acknowledged())
             }
-            ReplyForm::Read(_) if is_serial => {
-                plain_in_serial::read(results, group.survey.answered)
-            }
+            ReplyForm::Read(_) if is_serial => plain_in_serial::read(results, &group.survey),
             ReplyForm::Overwrite(_) => {
                 let slot = group.token.slot();
                 let context = last_dot.map(|_| self.core.seal_context(&group.key, &context));
@@ -209,7 +209,7 @@ impl Coordinator<'_> {
                 Response::PutReply(PutReply { dot: None, siblings: values, ..acknowledged() })
             }
             ReplyForm::Read(plain) => {
-                let (answered, needed) = group.survey.answered;
+                let Survey { answered, needed, .. } = group.survey;
                 let counter = about.filter(|about| about.is_counter);
                 let counter = counter.and_then(|about| {
                     counter_reply(&about, results, (below_level(answered, needed), needed))

@@ -54,9 +54,11 @@ impl Coordinator<'_> {
             return self.state.groups.restore(id, group);
         }
         self.state.behind.remove(&(slot, id));
-        let (missed, (answered, needed)) = (group.survey.ahead.len(), group.survey.answered);
+        let missed = group.survey.ahead.len();
         if missed > 0 {
-            let answered = answered.saturating_sub(missed as u8).min(needed.saturating_sub(1));
+            let needed = group.survey.needed;
+            let answered =
+                group.survey.answered.saturating_sub(missed as u8).min(needed.saturating_sub(1));
             if group.turn.is_some() {
                 return self.fail_group(id, group, &FailureReason::SerialNotDecided);
             }
@@ -68,7 +70,7 @@ impl Coordinator<'_> {
                     &literal::TooFewAnswers { answered, needed, catching_up: 1 }.build(),
                 );
             }
-            (group.survey.answered, group.survey.is_majority) = ((answered, needed), false);
+            (group.survey.answered, group.survey.is_majority) = (answered, false);
         }
         self.run_group(id, group);
     }

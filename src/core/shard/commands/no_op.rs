@@ -122,7 +122,7 @@ impl Coordinator<'_> {
     /// what the write was meant to change.
     pub(super) fn check_survey(&self, group: &Group) -> Result<(), FailureReason> {
         let needed = self.replicas_for(group, group.terms.read)?;
-        let answered = group.survey.answered.0.into();
+        let answered = group.survey.answered.into();
         if answered >= needed || group.terms.options.available || !holds(Rule::NoBlindRemoval) {
             return Ok(());
         }

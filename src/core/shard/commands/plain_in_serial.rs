@@ -15,7 +15,7 @@ use ringdove_protocol::wire::{
 };
 
 use super::Coordinator;
-use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
+use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest};
 use crate::shard::replies::ReplyTo;
 
 impl Coordinator<'_> {
@@ -74,7 +74,10 @@ impl Coordinator<'_> {
 }
 
 /// The answer to a plain read, which this many replicas have answered of those that it needs.
-pub(super) fn read(mut results: Vec<CommandResult>, (answered, needed): (u8, u8)) -> Response {
+pub(super) fn read(
+    mut results: Vec<CommandResult>,
+    &Survey { answered, needed, .. }: &Survey,
+) -> Response {
     let Some(CommandResult::State(state)) = results.pop() else {
         unreachable!("the request is one read")
     };

@@ -188,7 +188,7 @@ impl Coordinator<'_> {
     /// Runs one request as far as it gets in this round.
     fn run_job(&mut self, group: &Group, job: &mut Job, round: &mut Round) -> Ending {
         if !job.has_begun && job.request.deadline <= self.core.now.elapsed {
-            let (answered, needed) = group.survey.answered;
+            let Survey { answered, needed, .. } = group.survey;
             let (answered, needed) = (answered.min(needed.saturating_sub(1)).into(), needed.into());
             return Ending::Failed(
                 literal::TooFewAnswers { answered, needed, catching_up: 0 }.build(),
@@ -426,7 +426,8 @@ impl Coordinator<'_> {
                 }
                 group.survey = Survey {
                     began_ms: self.core.now.wall_ms,
-                    answered: (0, 1),
+                    answered: 0,
+                    needed: 1,
                     ..Survey::default()
                 };
                 let Some(mut group) = self.await_replicas(id, group) else { return };

@@ -78,7 +78,8 @@ impl Coordinator<'_> {
             let survey = others.map(|it| it.copies() as u8).map(|copies| Survey {
                 began_ms: verdict.began_ms,
                 ahead: Vec::new(),
-                answered: (copies, copies),
+                answered: copies,
+                needed: copies,
                 is_majority: true,
                 ..Survey::default()
             });

@@ -35,18 +35,18 @@ impl Execution<'_> {
             // A member that is there is written again, so that it survives a concurrent removal.
             let is_redundant = existed && data_type == DataType::Set && !holds(Rule::AddAgain);
             if content.score().is_none_or(|new| conditions.hold(old, new)) && !is_redundant {
-                if !existed && progress.counts.0 == 0 {
+                if !existed && progress.count == 0 {
                     self.begin_anew()?;
                 }
                 self.reset_subtotals(&stored)?;
                 let context = self.context_of(&stored.key, &stored.entry);
                 self.write(stored.key, encode_member(content, precedence), deadline, context);
-                progress.counts.0 += u64::from(!existed);
-                progress.counts.1 += u64::from(existed && old != content.score());
+                progress.count += u64::from(!existed);
+                progress.rescored += u64::from(existed && old != content.score());
             }
             progress.done += 1;
         }
-        Ok(CommandResult::Written { added: progress.counts.0, changed: progress.counts.1 })
+        Ok(CommandResult::Written { added: progress.count, changed: progress.rescored })
     }
 
     /// Removes one member. Returns whether it existed.
@@ -72,11 +72,11 @@ impl Execution<'_> {
             self.check_type(data_type)?;
         }
         for member in &members[progress.done..] {
-            progress.counts.0 += u64::from(self.remove_member(data_type, member)?);
+            progress.count += u64::from(self.remove_member(data_type, member)?);
             progress.done += 1;
         }
         self.delete_unused_ttl_records(false)?;
-        Ok(CommandResult::Count(progress.counts.0))
+        Ok(CommandResult::Count(progress.count))
     }
 
     /// A member's content if that is `wanted`, and otherwise an empty one. `None` if it does not

@@ -88,12 +88,14 @@ pub(super) struct Progress {
     cursor: Option<Key>,
     /// How many of the command's members are done.
     done: usize,
-    /// The counts of the result so far.
-    counts: (u64, u64),
+    /// How many members were added or removed so far.
+    count: u64,
+    /// How many members have got another score so far.
+    rescored: u64,
     /// The result, and the key's deadline, as they were before the command began to write.
     before: Option<(CommandResult, Option<u64>)>,
-    /// The first rank of a range that is being removed, and how many members it had.
-    span: Option<(usize, usize)>,
+    /// The ranks of a range that is being removed, as they were when the command began.
+    span: Option<std::ops::Range<usize>>,
     /// The clock at the command's first pause. A delete spares what has been written since.
     seen: Option<DotSet>,
     /// The source of the TTL that the command keeps.

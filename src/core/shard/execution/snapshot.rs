@@ -77,11 +77,11 @@ impl Execution<'_> {
             let stored = self.stored_cell(data_type, &member);
             let existed = self.is_live(&stored);
             self.delete_seen_in(stored, &seen, &receipt.runs)?;
-            progress.counts.0 +=
+            progress.count +=
                 u64::from(existed && !self.is_live(&self.stored_cell(data_type, &member)));
         }
         self.delete_unused_ttl_records(false)?;
-        Ok(CommandResult::Count(progress.counts.0))
+        Ok(CommandResult::Count(progress.count))
     }
 
     fn delete_seen_in(

@@ -157,21 +157,24 @@ impl Execution<'_> {
                 let now = order.span(range, false);
                 // The ranks behind the removed members move up, and new members must not keep the
                 // command going for ever.
-                let (first, len) = *span.get_or_insert((now.start, now.len()));
+                let began = span.get_or_insert_with(|| now.clone());
+                let first = began.start;
                 let now = if matches!(range, Range::Ranks(..)) {
                     first..order.len().max(first)
                 } else {
                     now
                 };
-                order.members(now.start..now.start + now.len().min(len - done).min(page))
+                order.members(now.start..now.start + now.len().min(began.len() - done).min(page))
             })?;
             for (_, member) in &members {
-                progress.counts.0 += u64::from(self.remove_member(SortedSet, member)?);
+                progress.count += u64::from(self.remove_member(SortedSet, member)?);
                 progress.done += 1;
             }
-            if members.is_empty() || progress.span.is_some_and(|(_, len)| progress.done == len) {
+            if members.is_empty()
+                || progress.span.as_ref().is_some_and(|it| progress.done == it.len())
+            {
                 self.delete_unused_ttl_records(false)?;
-                return Ok(CommandResult::Count(progress.counts.0));
+                return Ok(CommandResult::Count(progress.count));
             }
         }
     }

@@ -17,7 +17,7 @@ use crate::shard::Shard;
 use crate::shard::core::Core;
 use crate::shard::get::Purpose;
 use crate::shard::in_flight::continuations::{PendingRenewal, RenewRequest};
-use crate::shard::in_flight::typed::{ReplyForm, TypedRequest, timeout_ms};
+use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest, timeout_ms};
 use crate::shard::replies::ReplyTo;
 
 impl Shard {
@@ -96,7 +96,7 @@ impl Shard {
             request.terms.write = Some((put.level, put.strict));
             return self.coordinator().begin_typed(request, Some(survey));
         }
-        let (answered, needed) = survey.answered;
+        let Survey { answered, needed, .. } = survey;
         let is_short = options.available && answered < needed;
         let timeout_ms = timeout_ms(core.now.elapsed, deadline);
         // The put has no operation ID: a retry reads again, and is not matched with an earlier

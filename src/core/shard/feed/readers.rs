@@ -65,6 +65,14 @@ impl Prefixes {
     }
 }
 
+/// The fields of a journal that decide when all readers must be answered.
+#[derive(Debug, Clone, Copy, Default)]
+struct JournalState {
+    id: u64,
+    turnover: u64,
+    replicated_before: u64,
+}
+
 /// The reads of a shard's journal.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
@@ -75,8 +83,8 @@ pub(super) struct Readers {
     prefixes: [[Prefixes; 2]; 2],
     /// The number of the first record that the waiting readers have not seen.
     scanned: u64,
-    /// The journal's ID, turnover and confirmed number when all readers were last answered.
-    flushed_at: (u64, u64, u64),
+    /// The state of the journal when all readers were last answered.
+    flushed_at: JournalState,
     /// The pages that have yet to be sent.
     pub(super) answered: VecDeque<(PollId, JournalPage)>,
 }
@@ -152,11 +160,16 @@ impl Readers {
     /// Answers the reads that wait for one of the new records, or whose position must be renewed.
     pub(super) fn on_journal_changed(&mut self, core: &mut Core) {
         let journal = journal(core);
-        let (numbers, now_at) =
-            (journal.numbers(), (journal.id, journal.turnover, journal.replicated_before));
-        let (id, turnover, replicated_before) = self.flushed_at;
-        let must_flush = (now_at.0, now_at.2) != (id, replicated_before)
-            || now_at.1 > turnover + core.config.journal_bytes_max / TURNOVER_DIVISOR
+        let numbers = journal.numbers();
+        let now_at = JournalState {
+            id: journal.id,
+            turnover: journal.turnover,
+            replicated_before: journal.replicated_before,
+        };
+        let before = self.flushed_at;
+        let must_flush = now_at.id != before.id
+            || now_at.replicated_before != before.replicated_before
+            || now_at.turnover > before.turnover + core.config.journal_bytes_max / TURNOVER_DIVISOR
             || self.scanned < numbers.start;
         let polls = if must_flush {
             self.flushed_at = now_at;

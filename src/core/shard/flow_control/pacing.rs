@@ -17,28 +17,36 @@ use std::time::Duration;
 const ADJUST_INTERVAL: Duration = Duration::from_millis(250);
 /// The size of the token bucket, in seconds at the current rate.
 const BURST_SECONDS: f64 = 0.25;
-/// The latency that is tolerated during copying: a factor on the typical latency, plus this many
-/// seconds.
-const TOLERATED_SLOWDOWN: (f64, f64) = (2.0, 0.002);
-/// The hedge delay: a factor on the typical read latency, and a minimum. One needless hedged read
-/// costs little, but many would add load when all nodes are busy. The typical latency is higher
-/// then, so the delay grows with it.
-const HEDGE_DELAY: (f64, Duration) = (4.0, Duration::from_millis(5));
-/// For each this many reads in flight, the hedge delay grows by this much. When a replica stalls,
-/// all its reads are late together. Hedging them all would take about that long, and a busy node
-/// would only fall further behind.
-const HEDGE_DELAY_PER_READS: (usize, Duration) = (8, Duration::from_millis(1));
-/// The weight of a new sample in the moving averages: for the typical latencies, and for the
-/// latency during copying.
-const SMOOTHING: (f64, f64) = (1.0 / 64.0, 1.0 / 8.0);
-/// The factors by which the rate changes: if clients are slowed down, and if they are not.
-const RATE_FACTORS: (f64, f64) = (0.5, 1.25);
+/// The latency that is tolerated during copying is the typical latency times this factor, plus
+/// [`TOLERATED_EXTRA_SECONDS`].
+const TOLERATED_FACTOR: f64 = 2.0;
+const TOLERATED_EXTRA_SECONDS: f64 = 0.002;
+/// The hedge delay as a multiple of the typical read latency. One needless hedged read costs
+/// little, but many would add load when all nodes are busy. The typical latency is higher then, so
+/// the delay grows with it.
+const HEDGE_DELAY_FACTOR: f64 = 4.0;
+const HEDGE_DELAY_MIN: Duration = Duration::from_millis(5);
+/// The hedge delay grows by this step for every [`READS_PER_HEDGE_STEP`] reads in flight. When a
+/// replica stalls, all its reads are late together. Hedging them all would take about that long,
+/// and a busy node would only fall further behind.
+const HEDGE_DELAY_STEP: Duration = Duration::from_millis(1);
+const READS_PER_HEDGE_STEP: usize = 8;
+/// The weight of a new sample in the moving averages of the typical latencies.
+const TYPICAL_SMOOTHING: f64 = 1.0 / 64.0;
+/// The weight of a new sample in the moving average of the latency during copying.
+const COPYING_SMOOTHING: f64 = 1.0 / 8.0;
+/// The factor by which the rate changes if clients are slowed down.
+const RATE_DECREASE: f64 = 0.5;
+/// The factor by which the rate changes if clients are not slowed down.
+const RATE_INCREASE: f64 = 1.25;
 
 /// The budget for copying data, and the latencies that steer it.
 #[derive(Debug)]
 pub(in crate::shard) struct Pacer {
-    /// The lowest and the highest rate, in bytes per second.
-    bounds: (f64, f64),
+    /// The lowest rate, in bytes per second.
+    rate_min: f64,
+    /// The highest rate, in bytes per second.
+    rate_max: f64,
     rate: f64,
     /// The bytes that may be copied now. A negative number is a debt.
     budget: f64,
@@ -61,11 +69,13 @@ pub(in crate::shard) struct Pacer {
 impl Pacer {
     /// Creates a pacer whose rate stays between `min` and `max` bytes per second.
     pub(in crate::shard) fn new(min: u64, max: u64) -> Self {
-        let bounds = (min as f64, max as f64);
-        let rate = bounds.1 / 4.0;
+        let rate_min = min as f64;
+        let rate_max = max as f64;
+        let rate = rate_max / 4.0;
         Pacer {
-            bounds,
-            rate: rate.max(bounds.0),
+            rate_min,
+            rate_max,
+            rate: rate.max(rate_min),
             budget: rate * BURST_SECONDS,
             filled_at: Duration::ZERO,
             next_adjustment: Duration::ZERO,
@@ -86,9 +96,9 @@ impl Pacer {
         };
         // Latencies during copying stay out of the baseline, or it would drift up to meet them.
         if self.copying {
-            self.copying_latency = follow(self.copying_latency, SMOOTHING.1);
+            self.copying_latency = follow(self.copying_latency, COPYING_SMOOTHING);
         } else {
-            self.typical = follow(self.typical, SMOOTHING.0);
+            self.typical = follow(self.typical, TYPICAL_SMOOTHING);
         }
     }
 
@@ -97,20 +107,20 @@ impl Pacer {
     pub(in crate::shard) fn record_read_latency(&mut self, waited: Duration) {
         self.record_latency(waited);
         let waited = waited.as_secs_f64();
-        self.read_latency =
-            Some(self.read_latency.map_or(waited, |reads| reads + (waited - reads) * SMOOTHING.0));
+        self.read_latency = Some(
+            self.read_latency.map_or(waited, |reads| reads + (waited - reads) * TYPICAL_SMOOTHING),
+        );
     }
 
     /// How long a read waits for a replica before it asks another one as well. That is a few times
     /// the typical read latency, more if many reads are in flight, and at most `delay_max`.
     #[inline]
     pub(in crate::shard) fn hedge_delay(&self, in_flight: usize, delay_max: Duration) -> Duration {
-        let extra = HEDGE_DELAY_PER_READS
-            .1
-            .saturating_mul(u32::try_from(in_flight / HEDGE_DELAY_PER_READS.0).unwrap_or(u32::MAX));
-        let typical = self
-            .read_latency
-            .map(|typical| Duration::from_secs_f64(typical * HEDGE_DELAY.0).max(HEDGE_DELAY.1));
+        let steps = u32::try_from(in_flight / READS_PER_HEDGE_STEP).unwrap_or(u32::MAX);
+        let extra = HEDGE_DELAY_STEP.saturating_mul(steps);
+        let typical = self.read_latency.map(|typical| {
+            Duration::from_secs_f64(typical * HEDGE_DELAY_FACTOR).max(HEDGE_DELAY_MIN)
+        });
         typical.map_or(delay_max, |typical| (typical + extra).min(delay_max))
     }
 
@@ -160,13 +170,13 @@ impl Pacer {
     /// Lowers the rate if clients were slowed down, and raises it otherwise.
     fn adjust_rate(&mut self) {
         let bearable =
-            self.typical.map(|typical| typical * TOLERATED_SLOWDOWN.0 + TOLERATED_SLOWDOWN.1);
+            self.typical.map(|typical| typical * TOLERATED_FACTOR + TOLERATED_EXTRA_SECONDS);
         // Without requests, or without a baseline, there is no sign of harm, so the rate grows.
         let noticed =
             self.copying_latency.take().zip(bearable).is_some_and(|(lately, max)| lately > max);
-        let step = if noticed { RATE_FACTORS.0 } else { RATE_FACTORS.1 };
-        self.rate = (self.rate * step).clamp(self.bounds.0, self.bounds.1);
-        self.is_throttled = (self.is_throttled || noticed) && self.rate < self.bounds.1;
+        let step = if noticed { RATE_DECREASE } else { RATE_INCREASE };
+        self.rate = (self.rate * step).clamp(self.rate_min, self.rate_max);
+        self.is_throttled = (self.is_throttled || noticed) && self.rate < self.rate_max;
     }
 }
 

@@ -88,6 +88,14 @@ pub(super) struct Forward {
     failure: Option<FailureReason>,
 }
 
+/// The requests in flight for one token.
+#[derive(Debug, Default)]
+struct TokenRequests {
+    count: u32,
+    /// The replica that the latest of them has gone to.
+    latest: Option<MemberNumber>,
+}
+
 /// The forwarded requests that are in flight.
 #[derive(Debug, Default)]
 pub(super) struct Forwards {
@@ -95,9 +103,8 @@ pub(super) struct Forwards {
     pub(super) fast: Window<FastForward>,
     /// The buffers of finished requests on the fast path, for reuse.
     buffers: Vec<Buffers>,
-    /// For each token with requests in flight on either path: their number, and the replica that
-    /// the latest of them has gone to. Routed requests are left out.
-    by_token: foldhash::HashMap<Token, (u32, Option<MemberNumber>)>,
+    /// The tokens with requests in flight on either path. Routed requests are left out.
+    by_token: foldhash::HashMap<Token, TokenRequests>,
 }
 
 impl Forwards {
@@ -187,7 +194,7 @@ impl Forwards {
     ) -> u64 {
         core.metrics.forwards += 1;
         if !options.routed {
-            let (count, latest) = self.by_token.entry(token).or_default();
+            let TokenRequests { count, latest } = self.by_token.entry(token).or_default();
             (*count, *latest) = (*count + 1, to.or(*latest));
         }
         core.ids.draw()
@@ -203,8 +210,8 @@ impl Forwards {
 
     fn count_down(&mut self, token: Token) {
         if let Entry::Occupied(mut requests) = self.by_token.entry(token) {
-            requests.get_mut().0 -= 1;
-            if requests.get().0 == 0 {
+            requests.get_mut().count -= 1;
+            if requests.get().count == 0 {
                 requests.remove();
             }
         }
@@ -235,7 +242,7 @@ impl Forwards {
         // The order may have been another when an earlier request for this key was sent. This one
         // follows it, however slow that replica is, so that they take effect in order.
         if is_ordered
-            && let Some((_, before)) = self.by_token.get(&token)
+            && let Some(TokenRequests { latest: before, .. }) = self.by_token.get(&token)
             && let Some(index) = replicas.iter().position(|replica| Some(*replica) == *before)
         {
             replicas[..=index].rotate_right(1);
@@ -252,7 +259,7 @@ impl Forwards {
         send_to_next_replica(core, id, &mut forward);
         if !is_hedge
             && !forward.options.routed
-            && let Some((_, latest)) = self.by_token.get_mut(&forward.token)
+            && let Some(TokenRequests { latest, .. }) = self.by_token.get_mut(&forward.token)
         {
             *latest = forward.pending.first().copied().or(*latest);
         }

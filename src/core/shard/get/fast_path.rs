@@ -332,7 +332,8 @@ fn end_survey(core: &mut Core, group: u64, read: &LocalRead) {
     let survey = Survey {
         began_ms: read.began_ms,
         ahead: Vec::new(),
-        answered: (read.answered, read.answered),
+        answered: read.answered,
+        needed: read.answered,
         is_majority: usize::from(read.answered) >= Level::Quorum.needed(others.copies()),
         agreement: read.agreement,
     };

@@ -97,10 +97,12 @@ impl GetRequest {
             |it: &&MemberNumber| self.answers.contains_key(it) && !self.recovering.contains(it);
         let agrees = |it: &&MemberNumber| core.is_me(**it) || self.agreeing.contains(it);
         let replicas = self.replica_set.iter().filter(counts).filter(agrees).count() as u8;
+        let (answered, needed) = self.reported_answers();
         Survey {
             began_ms: self.began_ms,
             ahead,
-            answered: self.reported_answers(),
+            answered,
+            needed,
             is_majority: self.has_majority(core),
             agreement: Agreement { replicas, durable: self.durable },
         }

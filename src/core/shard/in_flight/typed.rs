@@ -59,8 +59,10 @@ pub(in crate::shard) struct Survey {
     pub(in crate::shard) began_ms: u64,
     /// The clocks of the replicas that had writes which the local copy lacked.
     pub(in crate::shard) ahead: Vec<(MemberNumber, DotSet)>,
-    /// How many replicas answered, and how many the level needs.
-    pub(in crate::shard) answered: (u8, u8),
+    /// How many replicas answered.
+    pub(in crate::shard) answered: u8,
+    /// How many answers the level needs.
+    pub(in crate::shard) needed: u8,
     /// Whether those that answered are a majority of all replicas.
     pub(in crate::shard) is_majority: bool,
     pub(in crate::shard) agreement: Agreement,

@@ -11,6 +11,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Slot, Token};
 use ringdove_protocol::wire::Put;
 
+use crate::shard::ShardConfig;
 use crate::shard::local_replica::written::decode_store;
 
 /// The writes that this shard has coordinated most recently.
@@ -75,22 +76,21 @@ impl DedupCache {
         self.positions.contains_key(&operation)
     }
 
-    /// Caches a write, and evicts the oldest ones as needed. `room` is the limit on writes and on
-    /// bytes.
+    /// Caches a write, and evicts the oldest ones as needed.
     pub(in crate::shard) fn insert(
         &mut self,
         operation: u128,
         key: &Key,
         delta: &Delta<Value>,
-        room: (usize, u64),
+        config: &ShardConfig,
     ) {
         let values = delta.values.iter().map(|(_, value)| value.bytes.len());
         let bytes = (key.as_bytes().len() + values.sum::<usize>()) as u64;
         // A write larger than the whole cache would only flush it. If the ID is cached already, the
         // first attempt stays.
-        if operation != 0 && bytes <= room.1 && !self.contains(operation) {
+        if operation != 0 && bytes <= config.operation_bytes_max && !self.contains(operation) {
             let first = FirstWrite::Delta(Box::new((key.clone(), delta.clone())));
-            self.push(CachedWrite { operation, bytes, first, second: None }, room);
+            self.push(CachedWrite { operation, bytes, first, second: None }, config);
         }
     }
 
@@ -102,13 +102,14 @@ impl DedupCache {
         operation: u128,
         frame: &[u8],
         bytes: u64,
-        room: (usize, u64),
+        config: &ShardConfig,
     ) {
-        if operation == 0 || bytes > room.1 {
+        if operation == 0 || bytes > config.operation_bytes_max {
             return;
         }
         // Reusing the buffer of the evicted write keeps the fast path free of allocations.
-        let full = self.recent.len() >= room.0 || self.bytes + bytes > room.1;
+        let full = self.recent.len() >= config.operations_max
+            || self.bytes + bytes > config.operation_bytes_max;
         let mut copy = match full.then(|| self.evict_oldest()).flatten() {
             // A much larger buffer would hold memory that `bytes` does not account for.
             Some(FirstWrite::Frame(mut old)) if old.capacity() < 2 * frame.len() => {
@@ -120,16 +121,16 @@ impl DedupCache {
         copy.extend_from_slice(frame);
         self.push(
             CachedWrite { operation, bytes, first: FirstWrite::Frame(copy), second: None },
-            room,
+            config,
         );
     }
 
     #[inline]
-    fn push(&mut self, written: CachedWrite, (count_max, bytes_max): (usize, u64)) {
+    fn push(&mut self, written: CachedWrite, config: &ShardConfig) {
         self.bytes += written.bytes;
         self.positions.insert(written.operation, self.evicted + self.recent.len() as u64);
         self.recent.push_back(written);
-        while self.recent.len() > count_max || self.bytes > bytes_max {
+        while self.recent.len() > config.operations_max || self.bytes > config.operation_bytes_max {
             self.evict_oldest();
         }
     }

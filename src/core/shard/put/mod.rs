@@ -343,8 +343,7 @@ impl Puts {
             (None, None) => Delta::delete(core.mint(slot), seen.clone()),
         };
         let dot = delta.dots().next().expect("a write has a dot");
-        let room = (core.config.operations_max, core.config.operation_bytes_max);
-        self.dedup_cache.insert(operation, &put.key, &delta, room);
+        self.dedup_cache.insert(operation, &put.key, &delta, &core.config);
         let view = core.view.clone().expect("admitted only with a ring");
         let replica = view.is_replica(slot);
         let versions = match batch {

@@ -58,6 +58,16 @@ impl OutgoingSlot {
     }
 }
 
+/// An answer to another node's handoff, which is sent once its clocks are durable.
+#[derive(Debug)]
+struct WaitingClocks {
+    to: MemberNumber,
+    head: Head,
+    /// The epoch in which the clocks were read.
+    epoch: Epoch,
+    clocks: Clocks,
+}
+
 /// The slots whose copies on this shard will be dropped.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct OutgoingSlots {
@@ -68,7 +78,7 @@ pub(in crate::shard) struct OutgoingSlots {
     /// When each of those requests was sent, until it is answered.
     unanswered: BTreeMap<(MemberNumber, u16), Duration>,
     /// Answers to other nodes' handoffs: clocks that are sent once they are durable.
-    waiting: BTreeMap<u64, (MemberNumber, Head, Epoch, Clocks)>,
+    waiting: BTreeMap<u64, WaitingClocks>,
     next: u64,
     /// Whether slots were dropped whose space has not been reclaimed.
     pub(super) has_dropped: bool,
@@ -223,7 +233,7 @@ impl OutgoingSlots {
         }
         self.next += 1;
         let epoch = core.epoch();
-        self.waiting.insert(self.next, (to, head, epoch, clocks));
+        self.waiting.insert(self.next, WaitingClocks { to, head, epoch, clocks });
         core.when_synced(AfterFsync::Clocks(self.next));
     }
 
@@ -231,7 +241,7 @@ impl OutgoingSlots {
     pub(in crate::shard) fn on_clocks_durable(&mut self, core: &mut Core, id: u64, durable: bool) {
         // A frame names the current epoch. Under a newer ring, these clocks would pass for clocks
         // from after its fence.
-        if let Some((to, head, epoch, clocks)) = self.waiting.remove(&id)
+        if let Some(WaitingClocks { to, head, epoch, clocks }) = self.waiting.remove(&id)
             && durable
             && epoch == core.epoch()
         {

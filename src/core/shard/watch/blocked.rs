@@ -21,8 +21,13 @@ use crate::shard::replies::ReplyTo;
 /// After this time further waiters are woken, because the first may have gone without a pop.
 const RECHECK_DELAY: Duration = Duration::from_millis(250);
 
-/// A key, and whether its waiters want a sorted set and not a list.
-type Source = (Token, bool);
+/// A key, and what its waiters want to pop from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Source {
+    token: Token,
+    /// Whether they want a sorted set and not a list.
+    is_sorted_set: bool,
+}
 
 #[derive(Debug)]
 struct Waiter {
@@ -52,7 +57,7 @@ pub(in crate::shard) struct BlockedPops {
 }
 
 /// The number of elements that the local copy has in a source.
-fn elements(core: &Core, (token, is_sorted_set): Source, key: &Key) -> u64 {
+fn elements(core: &Core, Source { token, is_sorted_set }: Source, key: &Key) -> u64 {
     let Some(summary) = core.store.collection(token, key) else { return 0 };
     let is_list = summary.members(list::ELEMENTS) > 0 && summary.members(list::HEAD) > 0;
     // An ended collection has members until the last turn has deleted them.
@@ -90,7 +95,8 @@ impl BlockedPops {
                 return core.refuse(reply_to, token, FailureReason::InvalidKey { problem });
             }
         };
-        let source = |key: &Key| (Token::of(key), sources.are_sorted_sets);
+        let source =
+            |key: &Key| Source { token: Token::of(key), is_sorted_set: sources.are_sorted_sets };
         if keys.iter().any(|key| elements(core, source(key), key) > 0) {
             return core.reply(reply_to, token, Response::Watched(Watched::UNCHANGED));
         }
@@ -101,7 +107,7 @@ impl BlockedPops {
             let queue =
                 self.queues.entry(*source).or_insert(Queue { key, waiters: BTreeSet::new() });
             queue.waiters.insert((since_ms, id));
-            core.listeners.awaited.insert(source.0);
+            core.listeners.awaited.insert(source.token);
         }
         core.waits.insert(reply_to, id);
         self.waiters.insert(id, core.end_of_wait(wait_ms), 0, waiter);
@@ -109,7 +115,7 @@ impl BlockedPops {
 
     /// Wakes the waiters of a key that the local replica has changed.
     pub(in crate::shard) fn on_key_changed(&mut self, core: &mut Core, token: Token) {
-        for source in [(token, false), (token, true)] {
+        for source in [false, true].map(|is_sorted_set| Source { token, is_sorted_set }) {
             let Some(queue) = self.queues.get(&source) else { continue };
             let count = elements(core, source, &queue.key) as usize;
             for id in Vec::from_iter(queue.waiters.iter().take(count).map(|(_, id)| *id)) {
@@ -133,8 +139,11 @@ impl BlockedPops {
             queue.waiters.remove(&(waiter.since_ms, id));
             if queue.waiters.is_empty() {
                 self.queues.remove(source);
-                if !self.queues.contains_key(&(source.0, !source.1)) {
-                    core.listeners.awaited.remove(&source.0);
+                if !self
+                    .queues
+                    .contains_key(&Source { is_sorted_set: !source.is_sorted_set, ..*source })
+                {
+                    core.listeners.awaited.remove(&source.token);
                 }
             }
         }

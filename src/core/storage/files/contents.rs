@@ -67,6 +67,15 @@ pub(super) struct Write {
     pub(super) bytes: Vec<u8>,
 }
 
+/// A read that will complete later.
+#[derive(Debug)]
+pub(super) struct WaitingRead {
+    pub(super) ticket: ReadTicket,
+    pub(super) name: FileName,
+    pub(super) offset: u64,
+    pub(super) len: u32,
+}
+
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) files: BTreeMap<FileName, File>,
@@ -76,7 +85,7 @@ pub(super) struct Shared {
     pub(super) writes: u64,
     pub(super) tickets: u64,
     /// Reads that will complete later.
-    pub(super) waiting: Vec<(ReadTicket, FileName, u64, u32)>,
+    pub(super) waiting: Vec<WaitingRead>,
     pub(super) later: f64,
     pub(super) calls: u64,
     pub(super) fault: Option<(u64, Fault)>,

@@ -24,7 +24,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::contents::{DiskCall, Fault, File, Shared, no_space};
+use super::contents::{DiskCall, Fault, File, Shared, WaitingRead, no_space};
 use super::disk::FileChange;
 use super::index_files::{Contents, IndexFiles, ReadableFile};
 use crate::storage::{Disk, DiskRead, Examine, FileName, MakeHandle, ReadTicket, SyncHandle};
@@ -89,7 +89,7 @@ impl MemoryDisk {
         let mut due = Vec::with_capacity(waiting.len());
         while !waiting.is_empty() {
             let at = shared.rng.random_range(0..waiting.len());
-            let (ticket, name, offset, len) = waiting.swap_remove(at);
+            let WaitingRead { ticket, name, offset, len } = waiting.swap_remove(at);
             let bytes = shared.disarm(DiskCall::Read);
             let bytes = bytes.and_then(|()| shared.read(&name, offset, len));
             due.push((ticket, bytes.map_err(|error| error.to_string())));
@@ -307,7 +307,7 @@ impl Disk for MemoryDisk {
             shared.count()?;
             shared.tickets += 1;
             let ticket = ReadTicket(shared.tickets);
-            shared.waiting.push((ticket, name.to_owned(), offset, len));
+            shared.waiting.push(WaitingRead { ticket, name: name.to_owned(), offset, len });
             return Ok(DiskRead::Later(ticket));
         }
         shared.call(DiskCall::Read)?;

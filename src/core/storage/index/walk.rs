@@ -73,8 +73,10 @@ pub(super) struct StoredEntries<'a> {
     /// What has not been read yet; `None` at the end.
     span: Option<Span>,
     with_subkeys: bool,
-    /// The entries end before this key, and whether the span has a row beyond it.
-    until: Option<(Key, bool)>,
+    /// The entries end before this key.
+    until: Option<Key>,
+    /// Whether the span has a row beyond `until`.
+    has_more: bool,
     /// No row from this key on is looked at. Without it, the search for the next entry passes all
     /// deleted rows, and a lookup in a deleted collection takes time in proportion to its size.
     end: Option<Key>,
@@ -92,8 +94,8 @@ impl StoredEntries<'_> {
             let (token, key) = (token_of(row), &row[TOKEN_BYTES..]);
             is_at_end = self.end.as_ref().is_some_and(|end| key >= end.as_bytes());
             let Some(value) = value.filter(|_| !is_at_end) else { return Ok(break_if(is_at_end)) };
-            if let Some((_, has_more)) = self.until.as_mut().filter(|it| key >= it.0.as_bytes()) {
-                *has_more = true;
+            if self.until.as_ref().is_some_and(|until| key >= until.as_bytes()) {
+                self.has_more = true;
                 return Ok(ControlFlow::Break(()));
             }
             if !self.with_subkeys && key::is_subkey(key) {
@@ -129,7 +131,7 @@ impl StoredEntries<'_> {
 
     /// Whether the span goes on after the last of these entries.
     pub(super) fn has_stopped(&self) -> bool {
-        self.until.as_ref().is_some_and(|(_, has_more)| *has_more)
+        self.has_more
     }
 
     fn peek(&mut self) -> Option<&Position> {
@@ -284,6 +286,7 @@ impl Index {
             span,
             with_subkeys,
             until: None,
+            has_more: false,
             end: None,
             read,
             batch: FIRST_ROWS,
@@ -301,7 +304,7 @@ impl Index {
         let first = if key.is_history() { Subkey::first_position(key) } else { Key::FIRST };
         let entries =
             self.stored_entries(slot, Span::of_token(token, first.as_bytes()), with_subkeys);
-        StoredEntries { until: Some((Subkey::last_position(key), false)), ..entries }
+        StoredEntries { until: Some(Subkey::last_position(key)), ..entries }
     }
 
     /// Whether the runs may have an entry under this stored key that the cache lacks.

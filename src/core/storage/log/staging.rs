@@ -57,6 +57,13 @@ impl StagedBatch {
     }
 }
 
+/// A byte in the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::storage) struct LogOffset {
+    pub(in crate::storage) segment: u32,
+    pub(in crate::storage) offset: u32,
+}
+
 /// The batches that wait to be written.
 #[derive(Debug)]
 pub(in crate::storage) struct Staging {
@@ -205,8 +212,11 @@ impl Staging {
     }
 
     /// The last byte that is staged, and the segment that it lies in.
-    pub(in crate::storage) fn end(&self) -> (u32, u32) {
-        (self.open.segment, self.open.offset + self.open.bytes.len() as u32)
+    pub(in crate::storage) fn end(&self) -> LogOffset {
+        LogOffset {
+            segment: self.open.segment,
+            offset: self.open.offset + self.open.bytes.len() as u32,
+        }
     }
 
     /// Whether the next segment should be created now, because the active segment is the last one

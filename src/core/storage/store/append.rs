@@ -7,6 +7,7 @@ use std::io;
 
 use super::Store;
 use crate::storage::error::StoreError;
+use crate::storage::log::staging::LogOffset;
 use crate::storage::{Batch, LogEnd, SyncJob, lacks_room};
 
 impl Store {
@@ -115,11 +116,11 @@ impl Store {
             self.segments.wrote(staged.segment, LogEnd { batch: staged.batch, link });
             self.index.add_batches(staged.segment, 1);
             // Moving on seals the earlier segments, and their unused ends become garbage.
-            for left in self.written.0..staged.segment {
+            for left in self.written.segment..staged.segment {
                 let len = self.segments.get(left).map_or(0, |file| file.len);
-                self.index.seal_segment(left, len - std::mem::take(&mut self.written.1), len);
+                self.index.seal_segment(left, len - std::mem::take(&mut self.written.offset), len);
             }
-            self.written = (staged.segment, staged.end() as u32);
+            self.written = LogOffset { segment: staged.segment, offset: staged.end() as u32 };
             (upto, self.appended) = (staged.batch, staged.batch);
             written += 1;
         }

@@ -152,7 +152,7 @@ impl Store {
     /// cut may find no room before, and a rebuild only costs time.
     pub(super) fn must_cut_before(&self, victims: &VictimSegments) -> bool {
         self.manifest_needs(victims)
-            && self.written.1 > 0
+            && self.written.offset > 0
             && !self.cuts.is_failing
             && !self.lacks_space()
     }
@@ -188,7 +188,7 @@ impl Store {
             && !self.unwritten()
             && !self.needs_tail_repair()
             && self.poisoned.is_none()
-            && self.written.1 > 0
+            && self.written.offset > 0
     }
 
     /// Whether [`Store::tend_index`] has work to do now.
@@ -216,7 +216,7 @@ impl Store {
 
     fn begin_cut(&mut self, counters: Counters) {
         let stored = self.index.stored.as_ref().expect("only an index with runs takes cuts");
-        let segment = self.written.0;
+        let segment = self.written.segment;
         let ends =
             self.segments.before(segment).iter().filter_map(|it| Some((it.number, it.end()?)));
         let before = self.segments.span(segment).before;

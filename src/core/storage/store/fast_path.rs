@@ -158,7 +158,7 @@ impl Store {
             writer.value(slot, (token, key), dot, value);
         });
         let held = IndexEntry::single(dot, pointers[0], value.expires_at());
-        self.index.record_in(self.staging.end().0);
+        self.index.record_in(self.staging.end().segment);
         self.index.replace_entry_at(found.spot, (slot, token, key), &[dot], Some(held));
     }
 
@@ -169,7 +169,7 @@ impl Store {
         self.staging.add(&self.segments, |writer| {
             writer.long_entry(slot, (token, key), named, &Entry::default());
         });
-        self.index.record_in(self.staging.end().0);
+        self.index.record_in(self.staging.end().segment);
         self.index.put_entry(slot, (token, key), named, Entry::default());
     }
 
@@ -204,7 +204,7 @@ impl Store {
             writer.value(slot, (token, key), dot, value);
         });
         let held = IndexEntry::single(dot, pointers[0], value.expires_at());
-        self.index.record_in(self.staging.end().0);
+        self.index.record_in(self.staging.end().segment);
         self.index.replace_subkey(at, &[dot], Some(held));
         true
     }

@@ -40,7 +40,7 @@ use self::moved::MovedRanges;
 use crate::storage::error::StoreError;
 use crate::storage::index::slots::Index;
 use crate::storage::log::segment::Segments;
-use crate::storage::log::staging::Staging;
+use crate::storage::log::staging::{LogOffset, Staging};
 use crate::storage::recovery::minted::MintedCounters;
 use crate::storage::recovery::rebuild::rebuild;
 use crate::storage::recovery::recover::{Recovered, recover};
@@ -112,8 +112,8 @@ pub struct Store {
     link: u32,
     /// The last batch that was appended.
     appended: Batch,
-    /// The segment and offset at which that batch ends.
-    written: (u32, u32),
+    /// Where that batch ends.
+    written: LogOffset,
     minted: MintedCounters,
     synced: Batch,
     poisoned: Option<String>,
@@ -184,7 +184,7 @@ impl Store {
             reclaims_up_to: None,
             link,
             appended: last,
-            written: (segment, offset),
+            written: LogOffset { segment, offset },
             minted: recovered.minted,
             synced: recovered.synced,
             poisoned: None,

@@ -8,10 +8,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::storage::log::staging::LogOffset;
 use crate::storage::{ValuePointer, VictimSegments};
-
-/// A byte in the log: its segment and offset.
-type LogOffset = (u32, u32);
 
 /// The ranges of the log that hold only values from before this process started.
 #[derive(Debug, Default)]
@@ -35,12 +33,12 @@ impl MovedRanges {
         all: bool,
     ) {
         for pointer in pointers {
-            let at = (pointer.segment, pointer.offset);
+            let at = LogOffset { segment: pointer.segment, offset: pointer.offset };
             let end = pointer.offset + pointer.len;
             match self.last.filter(|_| all) {
                 // Nothing else was staged in between, so extend the range, which keeps the map
                 // small.
-                Some((range, ended)) if ended == before && range.0 == pointer.segment => {
+                Some((range, ended)) if ended == before && range.segment == pointer.segment => {
                     self.ranges.insert(range, end);
                 }
                 _ => {
@@ -54,13 +52,13 @@ impl MovedRanges {
 
     /// Whether the value at this pointer is in one of the ranges.
     pub(in crate::storage) fn contains(&self, pointer: ValuePointer) -> bool {
-        let range = self.ranges.range(..=(pointer.segment, pointer.offset)).next_back();
-        range
-            .is_some_and(|((segment, _), end)| *segment == pointer.segment && pointer.offset < *end)
+        let at = LogOffset { segment: pointer.segment, offset: pointer.offset };
+        let range = self.ranges.range(..=at).next_back();
+        range.is_some_and(|(first, end)| first.segment == at.segment && at.offset < *end)
     }
 
     /// Forgets the ranges in segments that were removed.
     pub(in crate::storage) fn removed(&mut self, gone: &VictimSegments) {
-        self.ranges.retain(|(segment, _), _| !gone.has(*segment));
+        self.ranges.retain(|first, _| !gone.has(first.segment));
     }
 }

@@ -48,7 +48,7 @@ impl Store {
             Body::Kept(pointer) => pointer,
         });
         // Ask for the segment only after staging, which may have moved on to the next one.
-        self.index.record_in(self.staging.end().0);
+        self.index.record_in(self.staging.end().segment);
         self.index.put_entry(slot, (token, key.as_bytes()), named, entry);
     }
 
@@ -86,14 +86,14 @@ impl Store {
     /// Joins a clock into the slot's.
     pub fn stage_clock(&mut self, slot: Slot, clock: &DotSet) {
         self.staging.add(&self.segments, |writer| writer.clock(slot, clock));
-        self.index.record_in(self.staging.end().0);
+        self.index.record_in(self.staging.end().segment);
         self.index.join_clock(slot, clock);
     }
 
     /// Joins a dot set into the slot's low-water mark, which trims those dots from the delete log.
     pub fn stage_mark(&mut self, slot: Slot, mark: &DotSet) {
         self.staging.add(&self.segments, |writer| writer.mark(slot, mark));
-        self.index.record_in(self.staging.end().0);
+        self.index.record_in(self.staging.end().segment);
         self.index.raise_mark(slot, mark);
     }
 
@@ -101,7 +101,7 @@ impl Store {
     /// and be in one batch with the entries that rely on it.
     pub fn stage_range_context(&mut self, range: RangeContext) {
         self.staging.add(&self.segments, |writer| writer.range_context(&range));
-        self.index.record_in(self.staging.end().0);
+        self.index.record_in(self.staging.end().segment);
         self.index.add_range_context(range);
     }
 
@@ -162,14 +162,14 @@ impl Store {
             self.staging.add(&self.segments, |writer| writer.hint(id, owed_to, slot, &key, &delta));
         let mut new = pointers.iter().copied();
         let delta = delta.map(|_, _| new.next().expect("every value was given a place"));
-        self.index.record_in(self.staging.end().0);
+        self.index.record_in(self.staging.end().segment);
         self.index.put_hint(id, HintHead { owed_to, slot, key, delta });
     }
 
     /// Removes a hint that was delivered.
     pub fn stage_hint_done(&mut self, id: HintId) {
         self.staging.add(&self.segments, |writer| writer.hint_done(id));
-        self.index.record_in(self.staging.end().0);
+        self.index.record_in(self.staging.end().segment);
         self.index.remove_hint(id);
     }
 }

@@ -20,9 +20,6 @@ const TOLERANCE: f64 = 0.01;
 /// How many others are tried for a detour through a third member.
 const MAX_DETOURS: usize = 4;
 
-/// A partition, and the position in its replica set that changes hands.
-type Position = (usize, usize);
-
 impl Draft<'_> {
     /// Moves replicas until all members are near their quota, or no move helps. Splits partitions
     /// until there are `most`.
@@ -134,10 +131,10 @@ impl Draft<'_> {
         let Some((middle, (first, second))) = found else {
             return false;
         };
-        let positions: [Position; 2] =
-            [(first, self.position_of(first, from)), (second, self.position_of(second, middle))];
-        self.assign(positions[0].0, positions[0].1, middle);
-        self.assign(positions[1].0, positions[1].1, to);
+        let in_first = self.position_of(first, from);
+        let in_second = self.position_of(second, middle);
+        self.assign(first, in_first, middle);
+        self.assign(second, in_second, to);
         true
     }
 

@@ -20,6 +20,14 @@ const KEYEVENT_PREFIX: &str = "__keyevent@";
 /// In a channel, this and the name of a bucket take the place of a database if none stands for it.
 const BUCKET_PREFIX: &str = "bucket-";
 
+/// A row of the table of events.
+struct EventSpec {
+    event: KeyEvent,
+    /// The name in Redis.
+    name: &'static str,
+    class: EventClasses,
+}
+
 /// Declares the events, each with its name in Redis, by class.
 macro_rules! events {
     ($($class:ident: $($event:ident $name:literal),+;)+) => {
@@ -30,8 +38,9 @@ macro_rules! events {
             $($(#[doc = concat!("`", $name, "`")] $event,)+)+
         }
 
-        const EVENTS: &[(KeyEvent, &str, EventClasses)] =
-            &[$($((KeyEvent::$event, $name, EventClasses::$class),)+)+];
+        const EVENTS: &[EventSpec] = &[$($(
+            EventSpec { event: KeyEvent::$event, name: $name, class: EventClasses::$class },
+        )+)+];
     };
 }
 
@@ -53,17 +62,17 @@ events! {
 impl KeyEvent {
     /// The event with this name.
     fn named(name: &[u8]) -> Option<Self> {
-        EVENTS.iter().find(|(_, other, _)| other.as_bytes() == name).map(|(event, ..)| *event)
+        EVENTS.iter().find(|it| it.name.as_bytes() == name).map(|it| it.event)
     }
 
     /// Its name.
     pub fn name(self) -> &'static str {
-        EVENTS[self as usize].1
+        EVENTS[self as usize].name
     }
 
     /// Its class.
     pub fn class(self) -> EventClasses {
-        EVENTS[self as usize].2
+        EVENTS[self as usize].class
     }
 }
 

@@ -424,11 +424,11 @@ impl Coordinator<'_> {
         match state.phase {
             Phase::Looking | Phase::Claiming(_) | Phase::Proposing(_) => {
                 let (voters, began_ms) = (clocks.len() as u8 + 1, group.survey.began_ms);
-                let answered = (voters, voters);
                 let survey = Survey {
                     began_ms,
                     ahead: clocks,
-                    answered,
+                    answered: voters,
+                    needed: voters,
                     is_majority: true,
                     ..Survey::default()
                 };

@@ -308,8 +308,7 @@ impl Puts {
         core.note_plain_write(reply_to, put.key, write);
         let frame = store(core, (id, token), put, plan, seen);
         let (written, size) = (core.send_buffer.bytes(&frame), put.size());
-        let room = (core.config.operations_max, core.config.operation_bytes_max);
-        self.dedup_cache.insert_frame(put.operation, written, size as u64, room);
+        self.dedup_cache.insert_frame(put.operation, written, size as u64, &core.config);
 
         // The send buffer is cleared after this step. The frame is saved in case the write moves to
         // the slow path, which decodes its delta from it.

@@ -82,7 +82,7 @@ impl Store {
         } else {
             // The active segment cannot be compacted, so allow for its being all garbage.
             let usual = self.garbage_allowance()
-                + self.segments.get(self.written.0).map_or(0, |file| u64::from(file.len));
+                + self.segments.get(self.written.segment).map_or(0, |file| u64::from(file.len));
             usual.min(self.reclaiming_allowance())
         };
         self.index.space().garbage() > spare && !self.sealed().is_empty()
@@ -90,7 +90,7 @@ impl Store {
 
     /// Lets compaction go on until little garbage is left, because data was given away to make room.
     pub fn reclaim_space(&mut self) {
-        self.reclaims_up_to = Some(self.written.0);
+        self.reclaims_up_to = Some(self.written.segment);
     }
 
     /// Whether [`Store::reclaim_space`] still has work to do.
@@ -104,7 +104,7 @@ impl Store {
         let space = self.index.space();
         // Later garbage does not count, or steady overwrites would keep this going.
         space.live() / RECLAIMED_GARBAGE_DIVISOR
-            + space.garbage_from(self.written.0.min(end + 1))
+            + space.garbage_from(self.written.segment.min(end + 1))
             + RECLAIMED_BYTES_MIN
     }
 

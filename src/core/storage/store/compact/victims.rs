@@ -52,7 +52,7 @@ impl Store {
 
     /// The sealed segments, which get no more appends, oldest first.
     pub(super) fn sealed(&self) -> &[SegmentFile] {
-        self.segments.before(self.written.0.min(self.segments.last()))
+        self.segments.before(self.written.segment.min(self.segments.last()))
     }
 
     /// The victims of the next pass. At least one segment must be sealed.

@@ -245,7 +245,7 @@ impl Store {
         // Each rewrite turns the key's last record into garbage. If that outweighs the siblings that
         // stay behind, their segments become victims in turn, and the passes never end.
         let head = entry.renewals().bytes() + key.as_bytes().len() as u64;
-        let active = self.written.0;
+        let active = self.written.segment;
         let moves = |pointer: &ValuePointer| {
             victims.has(pointer.segment)
                 || pointer.segment < active && u64::from(pointer.len) < head
