@@ -8,7 +8,9 @@
 // The name of a variant that is gone would match everything.
 #![deny(non_snake_case, unreachable_patterns)]
 
-use ringdove::{causality, client, control, fields, key, ring, security, server, storage, wire};
+use ringdove::{
+    causality, client, control, fields, key, ring, rt, security, server, storage, wire,
+};
 
 fn causality_dot(causality::Dot { actor: _, counter: _ }: causality::Dot) {}
 
@@ -18,6 +20,27 @@ fn causality_meta(
 }
 
 fn causality_value(causality::Value { meta: _, bytes: _ }: causality::Value) {}
+
+fn client_acquisition<T>(value: client::Acquisition<T>) {
+    use client::Acquisition::*;
+    match value {
+        Acquired(_) | Held(_) => {}
+    }
+}
+
+fn client_amount(value: client::Amount) {
+    use client::Amount::*;
+    match value {
+        Decimal(_) | Score(_) => {}
+    }
+}
+
+fn client_bad_writer(value: client::BadWriter) {
+    use client::BadWriter::*;
+    match value {
+        NoLifetime | LongName { len: _, most: _ } => {}
+    }
+}
 
 fn client_client_error(value: client::ClientError) {
     use client::ClientError::*;
@@ -39,9 +62,39 @@ fn client_client_options(
 ) {
 }
 
+fn client_content(value: client::Content) {
+    use client::Content::*;
+    match value {
+        Bytes(_) | Score(_) => {}
+    }
+}
+
+fn client_data_type(value: client::DataType) {
+    use client::DataType::*;
+    match value {
+        String | Hash | Set | SortedSet => {}
+    }
+}
+
+fn client_feed_event(value: client::FeedEvent) {
+    use client::FeedEvent::*;
+    match value {
+        Started { cursor: _, .. }
+        | Changed { keys: _, cursor: _, has_more: _, missing: _, .. }
+        | Reset { cursor: _, .. } => {}
+    }
+}
+
 fn client_got(
     client::Got { values: _, omitted: _, context: _, answered: _, needed: _, source: _ }: client::Got,
 ) {
+}
+
+fn client_lease_renewal(value: client::LeaseRenewal) {
+    use client::LeaseRenewal::*;
+    match value {
+        Renewed(_) | Ended(_) => {}
+    }
 }
 
 fn client_not_stable(
@@ -63,12 +116,21 @@ fn client_put_done(
 ) {
 }
 
+fn client_required_role(value: client::RequiredRole) {
+    use client::RequiredRole::*;
+    match value {
+        Read | Write | Admin => {}
+    }
+}
+
 fn client_tried(client::Tried { endpoint: _, why: _ }: client::Tried) {}
 
 fn client_unknown(
     client::Unknown { operation: _, why: _, reply: _, repeatable: _ }: client::Unknown,
 ) {
 }
+
+fn client_version_place(client::VersionPlace { written_at: _, dot: _ }: client::VersionPlace) {}
 
 fn control_config_error(control::ConfigError(_): control::ConfigError) {}
 
@@ -88,6 +150,8 @@ fn ring_member_number(ring::MemberNumber(_): ring::MemberNumber) {}
 fn ring_node_id(ring::NodeId(_): ring::NodeId) {}
 
 fn ring_token(ring::Token(_): ring::Token) {}
+
+fn rt_timed_out(rt::TimedOut: rt::TimedOut) {}
 
 fn security_token_error(value: security::TokenError) {
     use security::TokenError::*;
@@ -549,4 +613,18 @@ fn wire_value_shown(
 fn wire_welcome(
     wire::Welcome { protocol: _, node: _, name: _, cluster: _, member: _, shards: _, serving: _ }: wire::Welcome,
 ) {
+}
+
+fn wire_wire_error(value: wire::WireError) {
+    use wire::WireError::*;
+    match value {
+        TooLarge { bytes: _ }
+        | Checksum { expected: _, found: _ }
+        | UnknownKind(_)
+        | UnknownFlags { kind: _, flags: _ }
+        | NoSuchSlot(_)
+        | Body { kind: _, why: _ }
+        | Pack { kind: _, why: _ }
+        | OutOfPlace { kind: _ } => {}
+    }
 }
