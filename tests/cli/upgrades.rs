@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -116,14 +116,38 @@ fn a_directory_of_format_6_opens_whole_and_is_upgraded() {
     fixture_opens_whole_and_is_upgraded(6);
 }
 
-/// The fixture is the directory of a stopped node of the release that brought this format.
-fn fixture_opens_whole_and_is_upgraded(format: u8) {
+#[test]
+fn a_directory_of_format_7_opens_whole() {
+    fixture_opens_whole_and_is_upgraded(7);
+}
+
+/// That node has copied a map of several pages from another, which left range contexts in its log.
+#[test]
+fn the_log_of_format_7_is_replayed_with_its_range_contexts() {
     let dir = directory();
+    let data = unpack_fixture(7, dir.path());
+    let segment = data.join("shard-0/00000002.seg");
+    let dump = run(&["inspect", segment.to_str().expect("UTF-8")]).with(0).out;
+    assert!(dump.contains("range context"));
+    std::fs::remove_file(data.join("shard-0/index.note")).expect("the index has a manifest");
+    let peer = Peer::start(&data);
+    assert_eq!(peer.typed("map count large -b large").with(0).out, "600\n");
+    assert_eq!(peer.stop(), 0);
+}
+
+/// The fixture is the directory of a stopped node of the release that brought this format.
+fn unpack_fixture(format: u8, parent: &Path) -> PathBuf {
     let fixture =
         format!("{}/tests/fixtures/directory-format-{format}.tar.gz", env!("CARGO_MANIFEST_DIR"));
-    output_of(Command::new("tar").args(["-xzf", &fixture]).current_dir(dir.path()));
-    let data = dir.path().join(format!("format-{format}"));
+    output_of(Command::new("tar").args(["-xzf", &fixture]).current_dir(parent));
+    let data = parent.join(format!("format-{format}"));
     assert_eq!(format_of(&data), format);
+    data
+}
+
+fn fixture_opens_whole_and_is_upgraded(format: u8) {
+    let dir = directory();
+    let data = unpack_fixture(format, dir.path());
     let peer = Peer::start(&data);
     until_shown("\nringdove_ring_protocol 10\n", || metrics(&peer));
     for (command, expected) in [
