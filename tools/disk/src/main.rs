@@ -1,12 +1,8 @@
-//! Tests the storage engine on real files: with injected faults, and in a soak test.
+//! Tests the storage engine on real files, with injected faults.
 //!
-//! `README.md` explains each command.
+//! `README.md` lists the faults.
 
 mod faults;
-mod files;
-mod soak;
-mod table;
-mod units;
 
 use std::process::ExitCode;
 
@@ -23,8 +19,6 @@ struct Arguments {
 enum Command {
     /// Break the storage engine's calls and files, and check every promise after each fault
     Faults(faults::Faults),
-    /// Replace a node's data several times over, kill it at random moments, and check every read
-    Soak(soak::Soak),
     /// The process that is killed
     #[command(hide = true)]
     Victim(faults::Victim),
@@ -33,7 +27,6 @@ enum Command {
 fn main() -> ExitCode {
     let done = match Arguments::parse().command {
         Command::Faults(faults) => faults.run(),
-        Command::Soak(soak) => soak.run(),
         Command::Victim(victim) => victim.run().map(|()| true),
     };
     match done {

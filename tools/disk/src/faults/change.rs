@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove::key::Key;
 use ringdove_protocol::causality::{Actor, Dot, DotSet};
+use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Slot, Token};
 
 /// The number of different keys. It is small, so that most of the log is soon garbage.

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use ringdove::key::Key;
 use ringdove_core::storage::{ReadResult, RealDisk, RestoreFile, Store, StoreError, ValuePointer};
+use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::Slot;
 
 use super::change::{At, Contents};

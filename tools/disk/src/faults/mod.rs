@@ -17,12 +17,12 @@ mod regions;
 mod scenario;
 
 use std::collections::BTreeMap;
+use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::table;
 pub use crash::Victim;
 use scenario::{Bench, Scenario};
 
@@ -143,7 +143,8 @@ fn report(scenario: Scenario, seed: u64, at: u64, why: &str) {
 }
 
 fn row([scenario, runs, faults, result]: [String; 4]) {
-    table::line(&format!("{scenario:<18} {runs:>6} {faults:>7}  {result}"));
+    // A closed pipe is ignored, because the exit code still reports the result.
+    let _ = writeln!(std::io::stdout(), "{scenario:<18} {runs:>6} {faults:>7}  {result}");
 }
 
 fn cells(scenario: Scenario, outcomes: &BTreeMap<Outcome, u64>, failures: u64) -> [String; 4] {

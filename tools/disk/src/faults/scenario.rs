@@ -2,12 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
+use tempfile::TempDir;
+
 use super::Outcome;
 use super::crash;
 use super::damage::{Damage, Whole};
 use super::fault::Call;
 use super::regions::Region;
-use crate::files::temporary;
 
 /// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -105,4 +106,10 @@ impl Bench {
             Scenario::Damaged(damage) => self.whole.suffers(damage, at, dir, guard_dir),
         }
     }
+}
+
+/// Creates a temporary directory under the given one. It is removed when the result is dropped.
+fn temporary(place: &Path) -> Result<TempDir, String> {
+    TempDir::with_prefix_in("ringdove-disk-", place)
+        .map_err(|why| format!("no directory can be made in {}: {why}", place.display()))
 }
