@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::{Epoch, PROTOCOL_UNSWITCHED, Token};
+use ringdove_protocol::ring::{Epoch, Feature, PROTOCOL_UNSWITCHED, Token};
 use ringdove_protocol::wire::{Basis, Frame, Get, Level, Options, Put, Request, RequestOutcome};
 
 use super::cluster::{Cluster, Plan, ZoneLink};
@@ -32,7 +32,7 @@ fn key(number: u64) -> Key {
 impl Sites {
     /// n1 to n3 are in one zone, and n4 to n6 in the other.
     fn new() -> Self {
-        Sites::with_protocol(Plan::default().protocol)
+        Sites::with_protocol(Feature::NEWEST_PROTOCOL)
     }
 
     fn with_protocol(protocol: u16) -> Self {

@@ -222,7 +222,7 @@ fn a_list_reflects_writes_and_deletes_that_only_hints_have() {
 /// A plan whose nodes have their index in files, and keep next to nothing in memory.
 fn with_files(plan: Plan) -> Plan {
     let index = IndexOptions { is_on_disk: true, memory: 2_000, ..IndexOptions::IN_MEMORY };
-    Plan { protocol: ringdove_protocol::ring::Feature::NEWEST_PROTOCOL, index, ..plan }
+    Plan { index, ..plan }
 }
 
 fn sorted_page(

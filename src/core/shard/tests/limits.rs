@@ -101,7 +101,7 @@ fn too_much_in_flight_is_refused_before_any_effect() {
 
 #[test]
 fn removals_of_expired_values_leave_room_for_clients() {
-    let mut plan = Plan::default();
+    let mut plan = Plan { nodes: 3, ..Plan::default() };
     plan.config.requests_max = 2;
     let mut cluster = Cluster::new(plan);
     for request in 1..=4 {
@@ -110,8 +110,8 @@ fn removals_of_expired_values_leave_room_for_clients() {
         cluster.client(1, Frame { message, ..frame(request, put) });
         cluster.settle();
     }
-    // The answers of other nodes are lost, so that the removals stay in flight.
-    cluster.cut.extend((2..=5).map(|node| (node, 1)));
+    // The slots are confirmed, but no write arrives, so that the removals stay in flight.
+    cluster.held_kind = Some("Store".to_owned());
     cluster.wait(Duration::from_secs(2));
     assert!(cluster.shard(1, Token::of(&put("k", 1).key).slot()).metrics().requests >= 4);
     for request in 5..=7 {

@@ -1,13 +1,17 @@
 //! The commands of the golden scripts. A command in parentheses runs without showing its output.
 //!
+//! The cluster runs the newest protocol, so `renew` and a `do` that writes go to the preferred replica
+//! of their key, except at level one. A script chooses that replica by its key. Of n1, n2 and n3,
+//! `e` and `q` prefer n1 and then n2, `x` prefers n1 and then n3, `k` prefers n2, and `j` prefers n3.
+//! Only a script that needs several coordinators for a key, or another one, has `coordinator=any`.
+//!
 //! ```text
 //! cluster [nodes=5] [replicas=1,2,3] [shards=1,…] [anti-entropy] [scrub]
 //!         [siblings=N] [page=BYTES] [frame=BYTES] [hints=BYTES] [log=N]
 //!         [zones=a,a,b,…] [step=N] [transaction=N]
-//!         [protocol=N]             the ring has switched only to this protocol
-//!         [coordinator=any]        every bucket has this policy, so the replica that is asked coordinates
-//!         [routing]                commands go to their preferred replica
-//!         [history=MS]             the same, and the bucket keeps history
+//!         [coordinator=any]        every bucket has this policy: the replica that is asked coordinates
+//!         [protocol=N]             the ring has switched only to this older protocol
+//!         [history=MS]             the bucket keeps history
 //! put n1 k v [level=L] [strict] [seen=NAME | overwrite] [op=N] [again] [ttl=MS] [as=NAME]
 //!         [routed]                 as a Redis client sends it
 //! delete n1 k …                    takes the options of put
@@ -24,6 +28,7 @@
 //!                                  it takes [level=L] [read=L] [local] [available]
 //!
 //! cut n1 n2 · mend                 loses messages in one direction; ends that
+//!                                  the sender notices no loss, and waits for its timeout or a `break`
 //! hold n1 n2 · hold kind=Page      holds messages back
 //! deliver · drop · release         delivers the first held one; loses all; stops holding
 //! break n1 n2                      breaks the connection
@@ -75,7 +80,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringdove_protocol::causality::Actor;
 use ringdove_protocol::key::{Key, is_serial_bucket};
-use ringdove_protocol::ring::{Epoch, Feature, Token};
+use ringdove_protocol::ring::{Epoch, Token};
 use ringdove_protocol::types::{Subkey, VersionName};
 use ringdove_protocol::wire::{
     Action, Answer, Basis, BatchTerms, Commands, Conditions, Frame, Get, Level, Operation, Put,
@@ -179,9 +184,6 @@ impl ScriptRunner {
             plan.coordinator = coordinator.parse()?;
         }
         let history_ms = args.number("history")?;
-        if args.has("routing") || history_ms.is_some() {
-            plan.protocol = Feature::NEWEST_PROTOCOL;
-        }
         if history_ms.is_some() {
             keep_history(&mut plan.policies, history_ms);
             plan.policies.end_preparation(0);

@@ -6,8 +6,8 @@ use ringdove_protocol::causality::{Delta, Dot, DotSet, Renewals, Value};
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::ring::steps::{Report, Stage};
 use ringdove_protocol::wire::{
-    Action, BatchedReply, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply, Relay, Relayed,
-    Request, Response, Source, Store, StoreReason,
+    Action, BatchedReply, CopyMessage, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply,
+    Relay, Relayed, Request, Response, Source, Store, StoreReason,
 };
 
 use super::commands;
@@ -93,13 +93,25 @@ pub(super) fn describe(message: &Payload) -> String {
         Payload::Wait(message) => message.kind().to_string(),
         Payload::Publish(_) | Payload::Activity(_) => unreachable!("only the server sends these"),
         Payload::Batched(message) => message.kind().to_string(),
-        Payload::Copy(_) => "Copy".to_owned(),
+        Payload::Copy(message) => describe_copy_message(message),
         Payload::Time(_) => "Time".to_owned(),
         Payload::WriteBatch(batch) => {
             let hint = batch.owed_to.map_or(String::new(), |it| format!(" for {}", name(it)));
             let dots = batch.deltas.iter().flat_map(|(_, delta)| delta.dots()).map(dot);
             format!("WriteBatch{hint} {} {} needs {}", batch.key, list(dots), set(&batch.needs))
         }
+    }
+}
+
+fn describe_copy_message(message: &CopyMessage) -> String {
+    match message {
+        CopyMessage::Offer(_) => "Copy (offer)".into(),
+        CopyMessage::Wanted { offset, bytes, .. } => {
+            format!("Copy (wanted) {bytes} bytes from {offset}")
+        }
+        CopyMessage::Piece(bytes) => format!("Copy (piece) {} bytes", bytes.len()),
+        CopyMessage::Unwanted(_) => "Copy (unwanted)".into(),
+        CopyMessage::Progress(_) => "Copy (progress)".into(),
     }
 }
 
@@ -316,6 +328,8 @@ pub(super) fn effect(node: u16, effect: &Effect) -> String {
             gathered
                 .recovering
                 .iter()
+                // A member is also listed for the progress of a copy, although it lacks nothing.
+                .filter(|(_, it)| it.is_catching_up())
                 .map(|(member, it)| format!(" {} catches up in {} slots", name(*member), it.slots))
                 .collect::<String>()
         ),

@@ -49,7 +49,7 @@ pub(in crate::shard) struct Plan {
     pub(in crate::shard) partitions: u16,
     /// The zone of each node. Further nodes have none.
     pub(in crate::shard) zones: Vec<String>,
-    /// The protocol that the ring has switched to.
+    /// The protocol that the ring has switched to. Only a test about an older one sets it.
     pub(in crate::shard) protocol: u16,
     /// The `--coordinator` of every bucket. With `Any`, a test chooses the replica that coordinates.
     pub(in crate::shard) coordinator: CoordinatorChoice,
@@ -71,7 +71,7 @@ impl Default for Plan {
             filled: 0,
             partitions: 1,
             zones: Vec::new(),
-            protocol: Feature::Serial.protocol(),
+            protocol: Feature::NEWEST_PROTOCOL,
             coordinator: CoordinatorChoice::Preferred,
             policies: Default::default(),
             index: IndexOptions::IN_MEMORY,
