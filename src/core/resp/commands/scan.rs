@@ -240,7 +240,7 @@ mod tests {
 
     /// A connection to member 1. Members 1 to 3 are in one zone, and 4 to 6 in another.
     fn connection(local: bool, available: bool) -> Settings {
-        let mut ring = ring_of((1..=6).map(member));
+        let mut ring = ring_of((1..=6).map(member)).with_all_features();
         for (member, zone) in ring.members.iter_mut().zip("aaabbb".chars()) {
             member.zone = zone.into();
         }

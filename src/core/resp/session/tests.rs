@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use ringdove_protocol::causality::{Actor, Dot, DotSet, Meta, Value};
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::Feature;
-use ringdove_protocol::ring::{BucketPolicy, MemberNumber, Ring};
+use ringdove_protocol::ring::{BucketPolicy, Feature, MemberNumber, PROTOCOL_UNSWITCHED, Ring};
 use ringdove_protocol::testing::rings::{member, ring_of};
+use ringdove_protocol::types::Content;
 use ringdove_protocol::wire::{
-    self, Action, GetReply, Outcome, PutReply, Response, Source, literal,
+    self, Action, CommandResult, GetReply, Outcome, PutReply, Response, Results, Source, literal,
 };
 
 use super::super::parse::{Parsed, Parser};
@@ -32,9 +32,29 @@ fn typed(line: &str) -> Arguments {
     }
 }
 
+/// The view of the first of four nodes.
+fn view(protocol: u16) -> View {
+    let ring = Arc::new(Ring { protocol, ..ring_of((1..=4).map(member)) });
+    View {
+        me: ring.members[0].number,
+        ring,
+        rolled_back: false,
+        memory_rollbacks: 0,
+        is_retired: false,
+        is_avoided: false,
+        late: Vec::new(),
+        peers: BTreeMap::new(),
+    }
+}
+
 impl Model {
     fn new() -> Self {
-        let session = Session::new(Settings::new(1, 1));
+        Model::with_protocol(Feature::NEWEST_PROTOCOL)
+    }
+
+    fn with_protocol(protocol: u16) -> Self {
+        let mut session = Session::new(Settings::new(1, 1));
+        session.set_view(Some(&view(protocol)));
         Model {
             session,
             in_flight: Vec::new(),
@@ -65,9 +85,28 @@ impl Model {
                 };
                 written()
             }
+            wire::Request::Operation(wire::Operation {
+                key, action: Action::Commands(it), ..
+            }) => {
+                let results = it.commands.into_iter().map(|command| self.execute(&key, command));
+                Response::Results(Results::new(results.collect(), true))
+            }
             other => panic!("{other:?}"),
         };
         self.session.answer(number, answer, self.now_ms, &mut self.in_flight, &mut self.out);
+    }
+
+    /// Runs a command as the coordinator of its key does.
+    fn execute(&mut self, key: &Key, command: wire::Command) -> CommandResult {
+        let content = |old: Option<Bytes>| CommandResult::Content(old.map(Content::Bytes));
+        match command {
+            wire::Command::Delete => CommandResult::Count(self.values.remove(key).is_some().into()),
+            wire::Command::Get { expiry: wire::Expiry::At(0) } => content(self.values.remove(key)),
+            wire::Command::Set { value, get: true, .. } => {
+                content(self.values.insert(key.clone(), value))
+            }
+            other => panic!("{other:?}"),
+        }
     }
 
     fn serve_all(&mut self) {
@@ -120,8 +159,13 @@ proptest! {
     fn a_pipeline_ends_as_if_each_command_had_waited(
         commands in prop::collection::vec((0..FORMS.len(), "[abc]", "[abc]"), 1..40),
         choices in prop::collection::vec(any::<usize>(), 1..20),
+        protocol in prop_oneof![
+            Just(Feature::NEWEST_PROTOCOL),
+            PROTOCOL_UNSWITCHED..Feature::NEWEST_PROTOCOL,
+        ],
     ) {
-        let (mut serial, mut pipelined) = (Model::new(), Model::new());
+        let mut serial = Model::with_protocol(protocol);
+        let mut pipelined = Model::with_protocol(protocol);
         let mut choices = choices.into_iter().cycle();
         let mut choice = || choices.next().unwrap_or_default();
         for (number, (form, k, l)) in commands.into_iter().enumerate() {
@@ -320,19 +364,8 @@ fn a_reply_waits_only_for_commands_that_have_arrived_with_its_own() {
 /// A session on one of four nodes whose ring has just switched on a feature, and 100 keys of which
 /// that node is a replica, or is not, as requested.
 fn with_feature(feature: Feature, is_replica: bool) -> (Model, Vec<String>) {
-    let ring = Arc::new(Ring { protocol: feature.protocol(), ..ring_of((1..=4).map(member)) });
-    let view = View {
-        me: ring.members[0].number,
-        ring,
-        rolled_back: false,
-        memory_rollbacks: 0,
-        is_retired: false,
-        is_avoided: false,
-        late: Vec::new(),
-        peers: BTreeMap::new(),
-    };
-    let mut model = Model::new();
-    model.session.set_view(Some(&view));
+    let view = view(feature.protocol());
+    let model = Model::with_protocol(feature.protocol());
     let fits = |key: &String| {
         view.is_replica(Token::of_parts("default", key.as_bytes()).slot()) == is_replica
     };
