@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::thread;
 
-use ringdove_protocol::wire::Request;
+use ringdove_protocol::ring::Feature;
+use ringdove_protocol::wire::{ClusterRequest, Request};
 
 use super::stepped::Stepped;
 use super::{Redis, Reply};
@@ -245,41 +246,62 @@ fn pipelined_commands_on_several_keys_keep_their_order() {
 
 #[test]
 fn a_flush_that_is_cut_off_says_whether_it_has_deleted_anything() {
-    let is_delete = |request: &Request| matches!(request, Request::Put(_));
+    let is_delete = |request: &Request| {
+        matches!(request, Request::Put(_) | Request::Cluster(ClusterRequest::Delete(_)))
+    };
+    // Only an older protocol deletes plain keys one by one, so that a cut can come between them.
+    let one_by_one = Feature::Confirmations.protocol() - 1;
     let in_transaction = ["MULTI", "SET other 1", "FLUSHDB", "SET late 1", "EXEC"];
-    for (commands, writes, begins, left) in [
-        (&["FLUSHDB"][..], 0, "-NOREPLICAS", 5),
-        (&["FLUSHDB"], 2, "-UNKNOWN", 3),
-        (&in_transaction, 2, "*3 +OK -UNKNOWN", 4),
+    for (protocol, commands, writes, begins, left) in [
+        (Feature::NEWEST_PROTOCOL, &["FLUSHDB"][..], 0, "-NOREPLICAS", 5),
+        (one_by_one, &["FLUSHDB"], 0, "-NOREPLICAS", 5),
+        (one_by_one, &["FLUSHDB"], 2, "-UNKNOWN", 3),
+        (one_by_one, &in_transaction, 2, "*3 +OK -UNKNOWN", 4),
     ] {
         let cluster = Cluster::start(&[1, 1, 1]);
         let mut redis = Redis::to(cluster.addrs[1]);
         run(&mut redis, "MSET a 1 b 1 c 1 d 1 e 1");
         let mut deletes = 0;
-        let reply = Stepped::to(cluster.addrs[0]).run(commands, |_, request| {
-            deletes += usize::from(is_delete(request));
-            if is_delete(request) && deletes == writes + 1 {
-                cluster.cut_off_first();
-            }
-        });
+        let reply =
+            Stepped::with_protocol(cluster.addrs[0], protocol).run(commands, |_, request| {
+                deletes += usize::from(is_delete(request));
+                if is_delete(request) && deletes == writes + 1 {
+                    cluster.cut_off_first();
+                }
+            });
         assert!(reply.starts_with(begins), "{reply}");
         assert_eq!(redis.ask("EXISTS a b c d e other late"), Reply::Number(left), "{reply}");
     }
 }
 
 #[test]
-fn a_flush_beside_writes_deletes_all_that_was_there_and_nothing_that_it_has_not_read() {
+fn before_protocol_8_a_flush_deletes_all_that_was_there_and_nothing_that_it_has_not_read() {
     let cluster = Cluster::start(&[2, 1, 1]);
     let mut redis = Redis::to(cluster.addrs[1]);
     // More keys than one page has.
     run(&mut redis, &format!("MSET {} 1", names("k", 0..1_100).replace(' ', " 1 ")));
     run(&mut redis, "SADD s x; HSET h f v; INCR n; SET busy old");
-    let reply = Stepped::to(cluster.addrs[0]).run(&["FLUSHDB"], |_, request| {
+    let mut flusher = Stepped::with_protocol(cluster.addrs[0], Feature::Coordinator.protocol() - 1);
+    let reply = flusher.run(&["FLUSHDB"], |_, request| {
         if matches!(request, Request::Put(write) if write.put.key.key() == b"busy") {
             run(&mut redis, "SET busy new");
         }
     });
     assert_eq!((&*reply, &*replies(&mut redis, "KEYS *; GET busy")), ("+OK", "busy; new"));
+}
+
+#[test]
+fn a_flush_that_is_cut_off_after_its_plain_keys_has_an_unknown_outcome() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let mut redis = Redis::to(cluster.addrs[1]);
+    run(&mut redis, "MSET a 1 b 1 c 1; SADD s x");
+    let reply = Stepped::to(cluster.addrs[0]).run(&["FLUSHDB"], |_, request| {
+        if matches!(request, Request::Operation(_)) {
+            cluster.cut_off_first();
+        }
+    });
+    assert_eq!(replies(&mut redis, "KEYS *"), "s", "{reply}");
+    assert!(reply.starts_with("-UNKNOWN"), "{reply}");
 }
 
 #[test]

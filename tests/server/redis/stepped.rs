@@ -3,11 +3,13 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::{Bytes, BytesMut};
 use ringdove_core::resp::{Chunks, Session, Settings};
-use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::ring::{Epoch, Feature, MemberNumber, Ring, Token};
+use ringdove_protocol::testing::rings::{member, ring_of};
 use ringdove_protocol::wire::{self, Frame, Greeting, Header, Hello, Kind, Purpose, Request};
 
 use crate::TIMEOUT;
@@ -24,9 +26,18 @@ fn now_ms() -> u64 {
 
 impl Stepped {
     pub fn to(addr: SocketAddr) -> Self {
+        Stepped::with_protocol(addr, Feature::NEWEST_PROTOCOL)
+    }
+
+    /// A connection that sends the requests of a cluster with three nodes and this protocol.
+    pub fn with_protocol(addr: SocketAddr, protocol: u16) -> Self {
         let stream = TcpStream::connect(addr).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let session = Session::new(Settings::new(1, rand::random()));
+        let ring = Ring { protocol, ..ring_of((1..=3).map(member)) };
+        let mut settings = Settings::new(1, rand::random());
+        settings.switched_ring =
+            ring.has(Feature::Renewals).then(|| (Arc::new(ring), MemberNumber(1)));
+        let session = Session::new(settings);
         let mut stepped = Stepped { session, stream, received: BytesMut::new() };
         let mut hello = Vec::new();
         let purpose = Purpose::Client { name: "stepped".to_owned() };
