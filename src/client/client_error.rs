@@ -138,7 +138,13 @@ impl From<ClientError> for RequestError {
                 let typed = |EndpointError { endpoint, why }| {
                     let denied = legacy::strip_access_denied(&why).map(str::to_owned);
                     let access_denied = denied.is_some();
-                    DialFailure { endpoint, why: denied.unwrap_or(why), access_denied }
+                    let is_other_cluster = legacy::is_other_cluster(&why);
+                    DialFailure {
+                        endpoint,
+                        why: denied.unwrap_or(why),
+                        access_denied,
+                        is_other_cluster,
+                    }
                 };
                 RequestError::Unreachable { tried: tried.into_iter().map(typed).collect() }
             }

@@ -20,9 +20,6 @@ const GREETING_BYTES_MAX: usize = 64 * 1024;
 /// RFC 8305 (Happy Eyeballs) recommends.
 const ADDRESS_STAGGER: Duration = Duration::from_millis(250);
 
-/// What the reason of a failed dial says of a node in the wrong cluster.
-pub(super) const OTHER_CLUSTER: &str = "belongs to another cluster";
-
 /// What the client presents to every node that it dials, and what it expects of them.
 #[derive(Debug)]
 pub(super) struct ClientIdentity {
@@ -49,13 +46,16 @@ impl ClientIdentity {
         let name = &node.name;
         let why = match node.cluster {
             Some(other) => {
-                format!("{name} {OTHER_CLUSTER} ({other}) than this client began with ({own})")
+                format!(
+                    "{name} belongs to another cluster ({other}) than this client began with ({own})"
+                )
             }
             None => {
                 format!("{name} has not joined the cluster that this client began with ({own})")
             }
         };
-        Err(DialError::new(DialStep::Hello, why))
+        let is_other_cluster = node.cluster.is_some();
+        Err(DialError { is_other_cluster, ..DialError::new(DialStep::Hello, why) })
     }
 }
 
@@ -115,11 +115,10 @@ async fn handshake(mut stream: Stream, hello: &Hello) -> Result<DialedConnection
             Ok(DialedConnection { stream, welcome, buffer })
         }
         Greeting::Refused(refused) => Err(DialError {
-            step: DialStep::Hello,
-            why: format!("it refused: {}", refused.message),
             // A node rejects credentials with `Other`. The named reasons have other causes, such as
             // too many clients or no common protocol.
             access_denied: refused.why == Refusal::Other,
+            ..DialError::new(DialStep::Hello, format!("it refused: {}", refused.message))
         }),
         Greeting::Hello(_) => {
             Err(DialError::of(DialStep::Hello, "it answered a hello with a hello"))

@@ -8,14 +8,9 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-use super::dial::OTHER_CLUSTER;
 use super::invalid::InvalidRequest;
 use super::response::PutResponse;
 use ringdove_protocol::wire::{CommandError, FailureReason, HistoryError, legacy};
-
-/// Words in the refusal of a node whose native front is off. The refusal has the same code as one
-/// of credentials.
-const NATIVE_CLOSED: &str = "takes no clients of the native protocol";
 
 /// Why a request did not succeed, with the reason as a type. It is the error of a client from
 /// [`Client::open`](super::Client::open).
@@ -68,6 +63,7 @@ pub struct DialFailure {
     pub why: String,
     /// Whether a node answered and rejected the client's credentials.
     pub access_denied: bool,
+    pub(super) is_other_cluster: bool,
 }
 
 impl DialFailure {
@@ -126,7 +122,7 @@ impl RequestError {
     /// Whether all endpoints now lead to other clusters than this client's.
     #[doc(hidden)]
     pub fn is_other_cluster(&self) -> bool {
-        matches!(self, Self::Unreachable { tried } if !tried.is_empty() && tried.iter().all(|it| it.why.contains(OTHER_CLUSTER)))
+        matches!(self, Self::Unreachable { tried } if !tried.is_empty() && tried.iter().all(|it| it.is_other_cluster))
     }
 
     /// Whether the same request is safe to retry, and may well succeed later or at another node.
@@ -216,7 +212,7 @@ impl RequestError {
     /// The remedy for an error whose reason has none of its own.
     pub(super) fn general_remedy(&self) -> &'static str {
         let wants_credentials =
-            |it: &DialFailure| it.access_denied && !it.why.contains(NATIVE_CLOSED);
+            |it: &DialFailure| it.access_denied && !legacy::is_native_closed(&it.why);
         match self {
             Self::Unreachable { tried } if tried.iter().any(wants_credentials) => {
                 "use the cluster's secret file, or a token that `ringdove token new --role write` \

@@ -206,9 +206,7 @@ impl Problem {
             FailureCode::Damaged => (StatusCode::INTERNAL_SERVER_ERROR, "damaged"),
         };
         let (retryable, mut hint) = (reason.code().is_retryable(), reason.remedy());
-        // The reason's text ends with its remedy, which has a field of its own here.
-        let text = reason.to_string();
-        let message = text.strip_suffix(&format!("; {hint}")).unwrap_or(&text).to_owned();
+        let message = reason.without_remedy();
         let advice = |bucket| reason.availability_advice(bucket, "add ?available to this request");
         if let Some(advice) = bucket.and_then(advice) {
             hint = format!("{hint}; {advice}").into();

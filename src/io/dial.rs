@@ -46,12 +46,14 @@ pub struct DialError {
     pub why: String,
     /// Whether a node answered and rejected the client's credentials.
     pub access_denied: bool,
+    /// Whether the node is in another cluster than the one that the client began with.
+    pub is_other_cluster: bool,
 }
 
 impl DialError {
     /// The error of a step, for a reason other than the credentials.
     pub fn new(step: DialStep, why: impl Into<String>) -> Self {
-        DialError { step, why: why.into(), access_denied: false }
+        DialError { step, why: why.into(), access_denied: false, is_other_cluster: false }
     }
 
     /// The error of a step that has failed for a reason which does not name it.
@@ -126,9 +128,10 @@ impl DialDeadline {
             Ok((stream, token)) => Ok((stream, Some(Credential(token.to_text().to_string())))),
             Err(TlsConnectError::Tcp(error)) => Err(self.error(DialStep::Tcp, &error)),
             Err(TlsConnectError::Handshake(error)) => Err(self.error(DialStep::Tls, &error)),
-            Err(why @ (TlsConnectError::Plain | TlsConnectError::Foreign)) => {
-                Err(DialError { step: DialStep::Tls, why: why.to_string(), access_denied: true })
-            }
+            Err(why @ (TlsConnectError::Plain | TlsConnectError::Foreign)) => Err(DialError {
+                access_denied: true,
+                ..DialError::new(DialStep::Tls, why.to_string())
+            }),
         }
     }
 }

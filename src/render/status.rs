@@ -1,6 +1,8 @@
 //! `status` as JSON, and as text: the health, the most serious problems, then the figures.
 
-use ringdove_protocol::wire::{KeyCacheInfo, LogStats, PlacementInfo, Status};
+use ringdove_protocol::wire::{
+    ClusterHealth, KeyCacheInfo, LogStats, PlacementInfo, ProgressInfo, Status, legacy,
+};
 use serde::Serialize;
 
 use super::columns::columns;
@@ -26,14 +28,16 @@ pub(crate) fn status_json(status: &Status, details: StatusDetails<'_>) -> String
     struct WithDetails<'a> {
         #[serde(flatten)]
         status: &'a Status,
+        progress: ProgressInfo,
         #[serde(skip_serializing_if = "Option::is_none")]
         key_cache: Option<KeyCacheInfo>,
         #[serde(skip_serializing_if = "Option::is_none")]
         node_history_bytes: Option<u64>,
     }
     let StatusDetails { placement, key_cache, history_bytes } = details;
+    let progress = legacy::progress(status, placement);
     json_with_placement(
-        &WithDetails { status, key_cache, node_history_bytes: history_bytes },
+        &WithDetails { status, progress, key_cache, node_history_bytes: history_bytes },
         placement,
     )
 }
@@ -84,12 +88,13 @@ pub(crate) fn status_text(
 /// If the sentence begins with the word for the cluster's health, puts that word in capitals and
 /// colour.
 fn headed(sentence: &str, status: &Status, paint: Paint) -> String {
-    let word = sentence.split_once(':').filter(|(word, _)| word.to_lowercase() == status.health);
-    let Some((word, rest)) = word else { return sentence.to_owned() };
+    let Some((word, rest)) = legacy::split_health_label(sentence, status) else {
+        return sentence.to_owned();
+    };
     let word = word.to_uppercase();
-    let word = match status.health.as_str() {
-        "healthy" => paint.good(&word),
-        "degraded" => paint.warn(&word),
+    let word = match ClusterHealth::of(status) {
+        Some(ClusterHealth::Healthy) => paint.good(&word),
+        Some(ClusterHealth::Degraded) => paint.warn(&word),
         _ => paint.bad(&word),
     };
     format!("{word}:{rest}")

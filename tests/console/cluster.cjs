@@ -21,6 +21,19 @@ test('a planned change is applied, paused and resumed, and a silent member is na
   await checkUsable(page);
   await press(page, 'Apply this plan');
   await page.getByText(/Rebalancing replicas: 0 of \d+ done, paused/).first().waitFor();
+  const { rebalancing } = JSON.parse(run(['status', '-o', 'json'])).progress;
+  const bar = page.getByRole('progressbar');
+  assert.deepEqual([await bar.getAttribute('value'), await bar.getAttribute('max')], ['0', `${rebalancing.replicas_total}`]);
+
+  const answerWith = (progress) => page.route('**/v1/status', async (route) => route.fulfill({ json: { ...JSON.parse(run(['status', '-o', 'json'])), progress } }));
+  await answerWith({ rebalancing: { ...rebalancing, bytes_percent: 26, text: 'Any words.' } });
+  await page.getByText('Any words.').waitFor();
+  assert.deepEqual([await bar.getAttribute('value'), await bar.getAttribute('max')], ['26', '100']);
+  // A node of release 0.1.3 sends no progress.
+  await answerWith(undefined);
+  await page.getByText(/^Rebalancing: .*partitions: paused/).waitFor();
+  await page.unrouteAll({ behavior: 'wait' });
+
   await follow(page, 'Cluster');
   await page.locator('.ring .moving').first().waitFor({ state: 'attached' });
   assert.equal(await page.locator('main b, main i').count(), 0);

@@ -89,6 +89,7 @@ fn a_client_does_not_fail_over_to_another_cluster() {
     let lease = client.lease(&ringdove::key::Key::new("serial:default", b"job").unwrap());
     let error = block_on(lease.acquire(TIMEOUT).wait(std::time::Duration::MAX).send()).unwrap_err();
     assert!(error.to_string().contains("belongs to another cluster"), "{error}");
+    assert!(error.next().ends_with("if you mean that cluster"), "{error}");
     stranger.stop();
     ours.start_node(0);
     ours.wait_until_whole();

@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant};
 
 use ringdove_io::rt;
-use ringdove_protocol::wire::{Answer, KeyCacheInfo, PlacementInfo, Question, Status};
+use ringdove_protocol::wire::{
+    Answer, ClusterHealth, KeyCacheInfo, PlacementInfo, Question, Status,
+};
 
 use crate::cli::args::{Common, Format, StatusArgs};
 use crate::cli::connection::connect;
@@ -39,7 +41,7 @@ pub(crate) async fn status(
         Format::Table => render::status_text(&status, details, output.width, output.paint),
         Format::Json => render::status_json(&status, details),
     });
-    let degraded = (args.check || args.wait.is_some()) && status.health != "healthy";
+    let degraded = (args.check || args.wait.is_some()) && !is_healthy(&status);
     Ok(if degraded { Exit::Degraded } else { Exit::Ok })
 }
 
@@ -67,7 +69,7 @@ async fn wait_for_health(
         }
         match &answer {
             Ok(Report { status, .. })
-                if status.health == "healthy"
+                if is_healthy(status)
                     && (is_settled(status) && !awaits_switch(&one).await
                         || Instant::now() >= until) =>
             {
@@ -92,10 +94,14 @@ async fn wait_for_health(
         if let Ok(report) = &answer
             && lines.take_turn()
         {
-            ProgressLines::print(&report.status, output);
+            ProgressLines::print(&report.status, report.placement.as_ref(), output);
         }
         rt::sleep(POLL_INTERVAL).await;
     }
+}
+
+fn is_healthy(status: &Status) -> bool {
+    ClusterHealth::of(status) == Some(ClusterHealth::Healthy)
 }
 
 /// Whether waiting longer would not improve the report. Just after founding, a member can be up
@@ -122,7 +128,7 @@ fn is_catching_up(status: &Status) -> bool {
 
 /// Reports endpoints of different clusters as degraded, however healthy each cluster is.
 fn mark_split_clusters(status: &mut Status, other: &str, asked: &str) {
-    "degraded".clone_into(&mut status.health);
+    ClusterHealth::Degraded.name().clone_into(&mut status.health);
     let sentence = format!("Degraded: {other} and {asked} belong to different clusters.");
     status.sentences.insert(0, sentence);
 }

@@ -1,16 +1,13 @@
-//! Repeats the cluster's sentence about its copies while a command waits for them.
+//! Prints the progress of the cluster's copies while a command waits for them.
 
 use std::time::{Duration, Instant};
 
-use ringdove_protocol::wire::Status;
+use ringdove_protocol::wire::{PlacementInfo, Status, legacy};
 
 use crate::cli::output::Output;
 
 /// The time between two lines. A short wait prints none.
 const INTERVAL: Duration = Duration::from_secs(5);
-
-/// How the sentences about progress begin.
-const BEGINNINGS: [&str; 3] = ["Rebalancing replicas: ", "Catching up: ", "The copy to "];
 
 pub(crate) struct ProgressLines {
     next: Instant,
@@ -30,13 +27,11 @@ impl ProgressLines {
         is_due
     }
 
-    /// Prints to standard error what a status says about copies.
-    pub(crate) fn print(status: &Status, output: &mut Output) {
-        for sentence in status
-            .sentences
-            .iter()
-            .filter(|it| BEGINNINGS.iter().any(|start| it.starts_with(start)))
-        {
+    /// Prints to standard error what a node reports about copies.
+    pub(crate) fn print(status: &Status, placement: Option<&PlacementInfo>, output: &mut Output) {
+        let progress = legacy::progress(status, placement);
+        let stuck = progress.stuck_copies.iter().map(String::as_str);
+        for sentence in progress.summary().into_iter().chain(stuck) {
             output.say(&output.advice.complete(&format!("{sentence}\n")));
         }
     }

@@ -150,12 +150,13 @@ async fn follow_progress(
     loop {
         if lines.take_turn()
             && let Ok(status) = client.status().await
+            && let Ok(placement) = client.placement().await
         {
             if drawn > 0 {
                 // The line takes the place of the bars, which are drawn again below it.
                 output.say(&format!("\x1b[{}A\x1b[J", std::mem::take(&mut drawn)));
             }
-            ProgressLines::print(&status, output);
+            ProgressLines::print(&status, placement.as_ref(), output);
         }
         // An error is not final, because the node may be restarting.
         let ring = match client.ask(Question::Ring).await {

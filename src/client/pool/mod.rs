@@ -341,8 +341,9 @@ impl Pool {
                 Ok(opened) => {
                     idle.get_or_insert((at, opened));
                 }
-                Err(DialError { why, access_denied, .. }) => {
-                    tried.push((at, DialFailure { endpoint, why, access_denied }));
+                Err(DialError { why, access_denied, is_other_cluster, .. }) => {
+                    tried
+                        .push((at, DialFailure { endpoint, why, access_denied, is_other_cluster }));
                 }
             }
         }

@@ -79,8 +79,20 @@ literals! {
         zones: Vec<super::ZoneInfo>,
         zone_changes: Vec<super::ZoneChange>,
         copy_rate: Option<u64>,
+        progress: Option<super::ProgressInfo>,
     }
     PlanWarning { code: String, text: String }
+    ProgressInfo {
+        rebalancing: Option<super::RebalancingInfo>,
+        catching_up: Option<String>,
+        stuck_copies: Vec<String>,
+    }
+    RebalancingInfo {
+        replicas_done: u32,
+        replicas_total: u32,
+        bytes_percent: Option<u8>,
+        text: String,
+    }
     Reverted { outcome: RevertOutcome, has_expired: bool }
     ShownValue {
         dot: Dot,

@@ -40,8 +40,10 @@ pub use admin::activity::{
 pub use admin::change_set::ChangeSet;
 pub use admin::cluster::{ClusterAnswer, ClusterRequest, KeyCacheInfo, PolicyList};
 pub use admin::explanation::*;
+pub use admin::health::ClusterHealth;
 pub use admin::placement::{ChangePlan, PlacementInfo, PlanWarning, ZoneChange, ZoneInfo};
 pub use admin::plan::*;
+pub use admin::progress::{ProgressInfo, RebalancingInfo};
 pub use admin::question::*;
 pub use batched::*;
 pub use commands::MEMBER_OVERHEAD;

@@ -11,7 +11,7 @@ use hyper::StatusCode;
 use ringdove_io::rt;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::gossip::DiskState;
-use ringdove_protocol::wire::{Answer, ClusterRequest, Question, Request, Status};
+use ringdove_protocol::wire::{Answer, ClusterHealth, ClusterRequest, Question, Request, Status};
 
 use super::ask::{RequestContext, placement, question};
 use super::bucket_health;
@@ -203,7 +203,7 @@ async fn status(context: &RequestContext) -> Result<Status, Problem> {
 /// it still serves every key at quorum.
 async fn cluster(context: &RequestContext, verbose: bool) -> Result<FullResponse, Problem> {
     let status = status(context).await?;
-    let unavailable = status.health == "unavailable";
+    let unavailable = ClusterHealth::of(&status) == Some(ClusterHealth::Unavailable);
     if verbose {
         let code = if unavailable { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK };
         let lines = status.sentences.iter().map(|sentence| format!("{sentence}\n"));

@@ -12,8 +12,8 @@ use ringdove_core::storage::{free_bytes, key_file_bytes};
 use ringdove_io::rt;
 use ringdove_protocol::wire::gossip::DiskState;
 use ringdove_protocol::wire::{
-    Answer, Finding, HintStats, LogStats, MemberInfo, MetricLabel, Question, RecoveryState,
-    RequestOutcome, Response, Status,
+    Answer, ClusterHealth, Finding, HintStats, LogStats, MemberInfo, MetricLabel, Question,
+    RecoveryState, RequestOutcome, Response, Status,
 };
 
 use super::health::shard_gauges;
@@ -328,9 +328,10 @@ fn log(page: &mut Page, stats: Option<&[ShardStats]>, disk: Option<(Option<u64>,
 fn cluster(page: &mut Page, context: &NodeContext, status: &Status) {
     let help = "Seconds until the disk is full, if the log grows as in the last hour.";
     page.gauge("ringdove_disk_full_seconds", help, &known(status.node_disk_full_in_s));
-    let is = |health: &str| u8::from(status.health == health);
-    let health =
-        ["healthy", "degraded", "unavailable"].map(|health| ([("state", health)], is(health)));
+    let sample = |health: &ClusterHealth| {
+        ([("state", health.name())], u8::from(ClusterHealth::of(status) == Some(*health)))
+    };
+    let health = Vec::from_iter(ClusterHealth::ALL.iter().map(sample));
     let samples: Vec<_> = health.iter().map(|(labels, value)| (&labels[..], *value)).collect();
     let help = "1 for the health of the cluster as this node sees it.";
     page.gauge("ringdove_cluster_health", help, &samples);

@@ -15,7 +15,9 @@ use std::time::Duration;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use ringdove_io::rt;
 use ringdove_io::security::Stream;
-use ringdove_protocol::wire::{Denial, Greeting, Hello, Kind, Purpose, Refusal, Refused, Welcome};
+use ringdove_protocol::wire::{
+    Denial, Greeting, Hello, Kind, Purpose, Refusal, Refused, Welcome, legacy,
+};
 
 use super::handshakes::HandshakePermit;
 use crate::server::auth::access::{Access, NEEDS_TLS};
@@ -29,7 +31,6 @@ use crate::server::state::context::NodeContext;
 const HTTP_CLOSED: &str =
     "this node does not speak HTTP; open it with the setting fronts, or use the ringdove command";
 const REDIS_CLOSED: &str = "this node does not speak the Redis protocol; open it with the setting fronts, or use the ringdove command";
-const NATIVE_CLOSED: &str = "this node takes no clients of the native protocol; open it with the setting fronts, or ask another node";
 /// The error message for a node that presents no certificate.
 const NO_MEMBER: &str =
     "only nodes with the cluster's secret are members; start this one with --secret-file";
@@ -231,7 +232,7 @@ async fn greet(
 /// The rights of a native client, from the token in its hello.
 fn access_of(access: Access, hello: &Hello, context: &NodeContext) -> Result<Access, Refused> {
     if !context.fronts.native {
-        return Err(Refused::new(Refusal::Other, NATIVE_CLOSED));
+        return Err(Refused::new(Refusal::Other, legacy::NATIVE_CLOSED));
     }
     if !access.is_unauthenticated() {
         return Ok(access);

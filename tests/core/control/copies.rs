@@ -3,7 +3,10 @@
 use ringdove_core::control::{Ask, Event, Outcome};
 use ringdove_protocol::ring::steps::Stage;
 use ringdove_protocol::ring::{Copies, Partition, Ring, SLOTS};
-use ringdove_protocol::wire::{ChangeOutcome, ChangePlan, ChangeSet, ProposedChange};
+use ringdove_protocol::wire::{
+    ChangeOutcome, ChangePlan, ChangeSet, CopyProgress, ProposedChange, RecoveryState, StuckCause,
+    StuckCopy, legacy,
+};
 
 use super::changes::{
     ask, change, five, go_on_until, held, leave, number, rests, ring, some_report,
@@ -86,8 +89,8 @@ fn two_sites(seed: u64) -> Net {
 }
 
 fn progress(net: &Net) -> String {
-    let sentences = net.machine(0).status_part().sentences;
-    sentences.into_iter().find(|it| it.starts_with("Rebalancing replicas")).unwrap_or_default()
+    let progress = net.machine(0).placement().and_then(|it| it.progress).expect("a member");
+    progress.rebalancing.map(|it| it.text).unwrap_or_default()
 }
 
 fn zone(member: &str, zone: &str) -> ProposedChange {
@@ -358,4 +361,34 @@ fn a_forced_ring_without_any_zone_with_copies_can_be_given_copies_again() {
     assert_copies(ring(&net, 3), "west=2");
     let detached = net.nodes[3].disk.clone().detached(0, &mut net.rng.0);
     assert_eq!(detached.ring.map(|ring| ring.copies()), Some(Copies::Total(2)));
+}
+
+#[test]
+fn progress_has_its_figures_as_fields_and_the_sentences_that_older_commands_look_for() {
+    let mut net = five(1);
+    let member = number(&net, "n2");
+    let report = |net: &mut Net, copy| {
+        let machine = net.nodes[0].machine.as_mut().expect("it runs");
+        let state = RecoveryState { behind: 1, copy, ..RecoveryState::default() };
+        machine.set_recovering([(member, state)].into());
+        let progress = machine.placement().and_then(|it| it.progress).expect("a member");
+        assert_eq!(legacy::progress(&machine.status_part(), None), progress);
+        progress
+    };
+    let copy = CopyProgress { owed: 400, held: 100, rate: 10, ..CopyProgress::default() };
+    let behind = report(&mut net, copy);
+    assert!(behind.catching_up.is_some() && behind.rebalancing.is_none(), "{behind:?}");
+
+    apply(&mut net, 0, "5");
+    let moving = report(&mut net, copy);
+    assert!(moving.catching_up.is_none() && moving.stuck_copies.is_empty(), "{moving:?}");
+    let figures = moving.rebalancing.expect("two more copies");
+    let added = 2 * ring(&net, 0).partitions.len() as u32;
+    assert_eq!((figures.replicas_done, figures.replicas_total), (0, added));
+    assert_eq!(figures.bytes_percent, Some(25));
+
+    let stuck = Some(StuckCopy { cause: StuckCause::Fsync, seconds: 31 });
+    assert_eq!(report(&mut net, CopyProgress { stuck, ..copy }).stuck_copies.len(), 1);
+    change(&mut net, 0, &[ProposedChange::Pause]).expect("decided");
+    assert_eq!(report(&mut net, copy).rebalancing.expect("it is paused").bytes_percent, None);
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use ringdove_protocol::ring::{MemberNumber, Partition, Ring, Scope};
-use ringdove_protocol::wire::RecoveryState;
+use ringdove_protocol::wire::{ClusterHealth, RecoveryState};
 
 use crate::control::gossip::Membership;
 use crate::control::ring_analysis::zones::wanted_by_group;
@@ -115,18 +115,17 @@ impl Availability {
         availability
     }
 
-    /// `healthy`, `degraded` or `unavailable`. `apart` says that there is a second cluster where
-    /// there should be one.
-    pub fn health(&self, apart: bool) -> &'static str {
+    /// `apart` says that there is a second cluster where there should be one.
+    pub fn health(&self, apart: bool) -> ClusterHealth {
         match self {
-            Availability { unavailable: 1.., .. } => "unavailable",
+            Availability { unavailable: 1.., .. } => ClusterHealth::Unavailable,
             Availability { degraded: 1.., .. }
             | Availability { short: 1.., .. }
             | Availability { unable: 1.., .. }
             | Availability { stalled: 1.., .. }
-            | Availability { keys_full: true, .. } => "degraded",
-            _ if apart => "degraded",
-            Availability { .. } => "healthy",
+            | Availability { keys_full: true, .. } => ClusterHealth::Degraded,
+            _ if apart => ClusterHealth::Degraded,
+            Availability { .. } => ClusterHealth::Healthy,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Puts the progress of copies into words: their bytes, their rate, what limits it, and why one is stuck.
+//! Reports the progress of copies: their bytes, their rate, what limits it, and why one is stuck.
 //!
 //! The shards measure all that, and report it when a client asks. Not here: the count of the replicas
 //! that have moved (`ring_analysis`).
@@ -6,14 +6,28 @@
 use std::time::Duration;
 
 use ringdove_protocol::ring::MemberNumber;
-use ringdove_protocol::wire::{CopyLimit, CopyProgress, StuckCause, StuckCopy};
+use ringdove_protocol::wire::{
+    CopyLimit, CopyProgress, ProgressInfo, StuckCause, StuckCopy, literal,
+};
 
 use crate::control::core::Core;
 use crate::control::gossip::Membership;
 use crate::control::local_node::notice::{Notice, Severity};
 use crate::control::problems::{Found, Problem};
-use crate::control::ring_analysis::progress_estimate::roughly;
+use crate::control::ring_analysis::progress_estimate::{Outlook, roughly};
 use crate::units::size;
+
+/// The progress of all copies. `found` are the problems of the cluster.
+pub(super) fn progress(core: &Core, members: &Membership, found: &[Found]) -> ProgressInfo {
+    let is_stuck = found.iter().any(|found| found.problem.blocks_rebalancing());
+    let rebalancing = core.progress.report(core.me.now, is_stuck, outlook(core, members));
+    literal::ProgressInfo {
+        catching_up: catching_up(core, members).filter(|_| rebalancing.is_none()),
+        rebalancing,
+        stuck_copies: problems(core, members).map(|found| found.sentence()).collect(),
+    }
+    .build()
+}
 
 fn copies(core: &Core) -> impl Iterator<Item = (MemberNumber, &CopyProgress)> {
     core.recovering.iter().map(|(member, it)| (*member, &it.copy))
@@ -56,42 +70,47 @@ fn missing_party(members: &Membership) -> Option<MemberNumber> {
     })
 }
 
-/// The bytes of a rebalancing and the time that is left, as the end of a sentence. `None` if the members
-/// report no bytes.
-pub(super) fn outlook(core: &Core, members: &Membership) -> Option<String> {
+/// The bytes of a rebalancing and the time that is left. `None` if the members report no bytes.
+fn outlook(core: &Core, members: &Membership) -> Option<Outlook> {
     if let Some(member) = missing_party(members) {
-        return Some(format!(
+        return Some(Outlook::without_bytes(format!(
             "stuck where it needs {}, which is down or stalled; `ringdove doctor` says why",
             members.name_of(member)
-        ));
+        )));
     }
     let silent =
         core.recovering.iter().find(|(member, it)| it.is_missing && members.is_up(**member));
     if let Some((member, _)) = silent {
-        return Some(format!("no estimate without an answer from {}", members.name_of(*member)));
+        let text = format!("no estimate without an answer from {}", members.name_of(*member));
+        return Some(Outlook::without_bytes(text));
     }
     let copied: u64 = copies(core).map(|(_, it)| it.copied.max(it.held)).sum();
     let left: u64 = copies(core).map(|(_, it)| it.left()).sum();
-    let percent = (100 * u128::from(copied)).checked_div((copied + left).into())?;
+    let percent = (100 * u128::from(copied)).checked_div((copied + left).into())? as u8;
     let bytes = format!("{} of {} ({percent} %)", size(copied), size(copied + left));
+    Some(Outlook { bytes_percent: Some(percent), text: with_estimate(core, members, &bytes) })
+}
+
+/// The bytes of a rebalancing, with the time that is left or the reason why that is unknown.
+fn with_estimate(core: &Core, members: &Membership, bytes: &str) -> String {
     let mut receivers = members.ring.partitions.iter().filter_map(|at| at.incoming());
     if copies(core).any(|(_, it)| it.stuck.is_some()) || receivers.any(|it| members.lacks_room(it))
     {
-        return Some(format!("stuck at {bytes}; `ringdove doctor` says why"));
+        return format!("stuck at {bytes}; `ringdove doctor` says why");
     }
     if let Some((member, _)) = copies(core).find(|(_, it)| it.lacks_sources) {
         let name = members.name_of(member);
-        return Some(format!("{bytes}, no estimate while {name} reaches too few replicas"));
+        return format!("{bytes}, no estimate while {name} reaches too few replicas");
     }
-    let Some(pace) = pace(core, members) else { return Some(format!("{bytes}, no estimate yet")) };
-    Some(match CopyProgress::time_left(core.recovering.values().map(|it| &it.copy)) {
+    let Some(pace) = pace(core, members) else { return format!("{bytes}, no estimate yet") };
+    match CopyProgress::time_left(core.recovering.values().map(|it| &it.copy)) {
         Some(time) => format!("{bytes} {pace}, about {} left", roughly(time)),
         None => format!("{bytes} {pace}, no estimate yet"),
-    })
+    }
 }
 
 /// A sentence about the members that copy writes which they have missed.
-pub(super) fn catching_up(core: &Core, members: &Membership) -> Option<String> {
+fn catching_up(core: &Core, members: &Membership) -> Option<String> {
     let behind = core.recovering.values().filter(|it| it.is_catching_up());
     let copied = behind.map(|it| it.copy.copied).reduce(u64::saturating_add)?;
     Some(format!("Catching up: {} copied {}.", size(copied), pace(core, members)?))

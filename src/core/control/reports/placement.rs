@@ -41,6 +41,7 @@ impl Control {
                 previous: ring.placement.previous.clone(),
                 zones: counts.into_iter().map(zone).collect(),
                 zone_changes: ring.placement.next_zones.iter().filter_map(change).collect(),
+                progress: Some(super::copying::progress(&self.core, members, &self.problems())),
             }
             .build(),
         )

@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 use ringdove_protocol::ring::planner::ideal;
 use ringdove_protocol::ring::{Change, Member, MemberNumber, Partition, SLOTS};
 use ringdove_protocol::wire::datagram::FounderInfo;
-use ringdove_protocol::wire::{Finding, MemberInfo, PartitionInfo, RingInfo, RingMember, Status};
+use ringdove_protocol::wire::{
+    ClusterHealth, Finding, MemberInfo, PartitionInfo, RingInfo, RingMember, Status,
+};
 
 use super::availability::Availability;
 use crate::control::Control;
@@ -102,19 +104,14 @@ impl Control {
         let apart = problems.iter().any(|found| found.problem.is_split());
         let (alarms, others): (Vec<Found>, Vec<Found>) =
             problems.into_iter().partition(|found| found.problem.is_alarm());
-        let is_stuck = others.iter().any(|found| found.problem.blocks_rebalancing());
-        let progress = self.core.progress.sentence(
-            self.core.me.now,
-            is_stuck,
-            super::copying::outlook(&self.core, members),
-        );
-        let progress = progress.or_else(|| super::copying::catching_up(&self.core, members));
+        let progress = super::copying::progress(&self.core, members, &others);
+        let progress = progress.summary().map(str::to_owned);
         let headline = [Some(availability.headline(apart)), availability.tolerance(ring), progress];
         let sentences = alarms.iter().map(Found::sentence).chain(headline.into_iter().flatten());
         let sentences = sentences.chain(gravest(&others)).collect();
         Status {
             cluster_id: ring.cluster.to_string(),
-            health: availability.health(apart).to_owned(),
+            health: availability.health(apart).name().to_owned(),
             epoch: ring.epoch.0,
             members: ring.members.len() as u32,
             members_up: up as u32,
@@ -149,7 +146,7 @@ impl Control {
             first.iter().map(|found| format!("Unavailable: {}", uncapital(&found.sentence())));
         let sentences = first.chain(rest.iter().map(Found::sentence));
         Status {
-            health: "unavailable".to_owned(),
+            health: ClusterHealth::Unavailable.name().to_owned(),
             copies: self.core.me.config.copies,
             node: self.core.me.config.name.clone(),
             waiting: self.waiting().line(),

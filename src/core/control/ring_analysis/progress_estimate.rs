@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ringdove_protocol::ring::{MemberNumber, Partition, Ring, Slot};
+use ringdove_protocol::wire::{RebalancingInfo, literal};
 
 use crate::control::event::Now;
 
@@ -25,6 +26,21 @@ pub(in crate::control) struct ProgressEstimate {
     elapsed: Duration,
     /// When the last ring was adopted. `None` if that ring is paused.
     running_since: Option<Now>,
+}
+
+/// What is known about the rest of a rebalancing.
+#[derive(Debug)]
+pub(in crate::control) struct Outlook {
+    /// The share of the bytes that is copied.
+    pub bytes_percent: Option<u8>,
+    /// The end of the sentence about the progress.
+    pub text: String,
+}
+
+impl Outlook {
+    pub(in crate::control) fn without_bytes(text: impl Into<String>) -> Self {
+        Outlook { bytes_percent: None, text: text.into() }
+    }
 }
 
 impl ProgressEstimate {
@@ -56,33 +72,42 @@ impl ProgressEstimate {
         self.elapsed + self.running_since.map_or(Duration::ZERO, |since| now.saturating_sub(since))
     }
 
-    /// The progress as one sentence, or `None` if no replica moves. `is_stuck` says that some
-    /// partitions wait for members that are down. `by_bytes` is the better estimate, if the members
-    /// report their bytes.
-    pub(in crate::control) fn sentence(
+    /// The progress, or `None` if no replica moves. `is_stuck` says that some partitions wait for
+    /// members that are down. `by_bytes` is the better estimate, if the members report their bytes.
+    pub(in crate::control) fn report(
         &self,
         now: Now,
         is_stuck: bool,
-        by_bytes: Option<String>,
-    ) -> Option<String> {
+        by_bytes: Option<Outlook>,
+    ) -> Option<RebalancingInfo> {
         let ProgressEstimate { done, left, .. } = *self;
         if left == 0 {
             return None;
         }
         let outlook = if self.running_since.is_none() {
-            "paused".to_owned()
+            Outlook::without_bytes("paused")
         } else if is_stuck {
-            "no estimate while it waits for members that are down or have no room".to_owned()
+            Outlook::without_bytes(
+                "no estimate while it waits for members that are down or have no room",
+            )
         } else if let Some(outlook) = by_bytes {
             outlook
         } else if done == 0 {
-            "no estimate yet".to_owned()
+            Outlook::without_bytes("no estimate yet")
         } else {
             // The time since the last ring counts too, so that the estimate grows during a stall.
             let rest = self.elapsed_at(now).mul_f64(left as f64 / done as f64);
-            format!("about {} left", roughly(rest))
+            Outlook::without_bytes(format!("about {} left", roughly(rest)))
         };
-        Some(format!("Rebalancing replicas: {done} of {} done, {outlook}.", done + left))
+        let total = done + left;
+        let report = literal::RebalancingInfo {
+            replicas_done: done as u32,
+            replicas_total: total as u32,
+            bytes_percent: outlook.bytes_percent,
+            // Commands and consoles up to release 0.1.3 find this sentence by its beginning.
+            text: format!("Rebalancing replicas: {done} of {total} done, {}.", outlook.text),
+        };
+        Some(report.build())
     }
 }
 
@@ -138,8 +163,8 @@ mod tests {
         let mut seen = ProgressEstimate::default();
         let mut adopt = |ring: &Ring, at: u64, later: u64| {
             seen.on_ring_adopted(ring, Duration::from_secs(at));
-            let sentence = seen.sentence(Duration::from_secs(at + later), false, None);
-            sentence.map(|text| text.replace("Rebalancing replicas: ", "")).unwrap_or_default()
+            let report = seen.report(Duration::from_secs(at + later), false, None);
+            report.map(|it| it.text.replace("Rebalancing replicas: ", "")).unwrap_or_default()
         };
         let mut ring = ring_of((1..=4).map(member));
         assert_eq!(adopt(&ring, 0, 0), "");
@@ -163,7 +188,8 @@ mod tests {
         assert_eq!(adopt(&ring, 9_041, 0), "");
         ring = changed(&ring, RingChange::Leave(MemberNumber(2)));
         assert!(adopt(&ring, 9_999, 0).starts_with("0 of "), "the next one counts from zero");
-        let stuck = seen.sentence(Duration::from_secs(9_999), true, None).expect("it rebalances");
+        let stuck =
+            seen.report(Duration::from_secs(9_999), true, None).expect("it rebalances").text;
         assert!(
             stuck
                 .ends_with("no estimate while it waits for members that are down or have no room."),

@@ -20,8 +20,9 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {{name?: string, name_base64?: string, value?: string, value_base64?: string, score?: number | string, index?: number}} Item a member of a collection
  * @typedef {Item & {via: string | null, written_by: string, written_at: string, added?: string, inherited?: string}} Contribution
  * @typedef {{bucket: string, key?: string, key_base64?: string, siblings: number, data_types?: string[]}} Listed
- * @typedef {{health: string, node: string, waiting: string, sentences: string[], moves: string[], missing: string[],
- *   keys: number, bytes: number, conflicts: number, hints_pending: number}} Status
+ * @typedef {{replicas_done: number, replicas_total: number, bytes_percent: number | null, text: string}} Rebalancing
+ * @typedef {{health: 'healthy' | 'degraded' | 'unavailable', node: string, waiting: string, sentences: string[], moves: string[], missing: string[],
+ *   keys: number, bytes: number, conflicts: number, hints_pending: number, progress?: {rebalancing: Rebalancing | null}}} Status
  * @typedef {{id: string, number: number, name: string, zone: string, state: string, note: string, share_percent: string, leader: boolean, me: boolean}} Member
  * @typedef {{epoch: number, paused: boolean, partitions: {first: number, slots: number, owners: string[], goal: string[], change: string}[]}} Ring
  * @typedef {{bucket: string, read_level: string, write_level: string, strict: boolean, local: boolean, available: boolean, ttl_ms: number | null,
@@ -42,7 +43,7 @@ let node = '';
 
 /** @type {(error: {code: string, message: string, hint: string}) => Error} */
 const problem = ({ code, message, hint }) =>
-  new Error(`${message[0].toUpperCase()}${message.slice(1)}.${message.endsWith(hint) ? '' : ` Next: ${hint}.`}`, { cause: code });
+  new Error(`${message[0].toUpperCase()}${message.slice(1)}. Next: ${hint}.`, { cause: code });
 
 /** @type {(path: string, options?: RequestInit & {headers?: Record<string, string>}) => Promise<Response>} */
 async function request(path, options = {}) {

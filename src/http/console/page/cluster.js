@@ -13,14 +13,17 @@ const STATES = { J: 'joining', G: 'receiving data', L: 'leaving' };
 const STALLS = ['slow-disk', 'hung-disk', 'failing-disk', 'stalled-shard', 'stalled', 'stalled-connection'];
 
 /**
- * The progress of rebalancing, if there is any. The node reports it only as a sentence.
+ * The progress of rebalancing, if there is any.
  * @type {(status: api.Status) => HTMLElement | undefined}
  */
-export function rebalancing({ sentences, moves }) {
-  const found = [...moves, ...sentences].map((text) => /Rebalancing replicas: (\d+) of (\d+) done.*/.exec(text)).find(Boolean);
-  if (!found) return undefined;
-  const percent = /\((\d+) %\)/.exec(found[0]);
-  return html('label', { class: 'card row' }, found[0], html('progress', percent ? { value: percent[1], max: '100' } : { value: found[1], max: found[2] }));
+export function rebalancing({ progress, moves }) {
+  /** @type {(text: string, bar: Record<string, number>) => HTMLElement} */
+  const card = (text, bar) => html('label', { class: 'card row' }, text, html('progress', bar));
+  // `ringdove console` may be connected to a node up to release 0.1.3, which sends only the moves.
+  if (!progress) return moves.length > 0 ? card(`Rebalancing: ${moves.join('; ')}.`, {}) : undefined;
+  if (!progress.rebalancing) return undefined;
+  const { text, bytes_percent: percent, replicas_done: done, replicas_total: total } = progress.rebalancing;
+  return card(text, percent === null ? { value: done, max: total } : { value: percent, max: 100 });
 }
 
 /** @type {(a: {zone: string, name: string}, b: {zone: string, name: string}) => number} */

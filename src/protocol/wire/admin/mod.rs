@@ -4,6 +4,8 @@ pub(super) mod activity;
 pub(super) mod change_set;
 pub(super) mod cluster;
 pub(super) mod explanation;
+pub(super) mod health;
 pub(super) mod placement;
 pub(super) mod plan;
+pub(super) mod progress;
 pub(super) mod question;

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ring::Copies;
-use crate::wire::PlanInfo;
+use crate::wire::{PlanInfo, ProgressInfo};
 
 /// The replication factor and the zones, with their unfinished changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +26,10 @@ pub struct PlacementInfo {
     /// The most bytes per second that one member copies, if there is a limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_rate: Option<u64>,
+    /// The progress of rebalancing. A node collects the copied bytes from the members when it is
+    /// asked for its status, so ask for that first. `None` from nodes up to release 0.1.3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<ProgressInfo>,
 }
 
 impl PlacementInfo {

@@ -140,7 +140,8 @@ pub struct SiblingInfo {
 pub struct Status {
     /// The cluster's ID, as hex; empty while it is being founded.
     pub cluster_id: String,
-    /// `healthy`, `degraded` or `unavailable`.
+    /// `healthy`, `degraded` or `unavailable`. [`ClusterHealth::of`](crate::wire::ClusterHealth::of)
+    /// returns it as a type.
     pub health: String,
     /// The ring's epoch.
     pub epoch: u32,

@@ -225,6 +225,10 @@ fn the_released_type_yields_the_same_parts() {
         let Message::Failure(failure) = frame.message else { panic!("{frame:?}") };
         assert_eq!(failure, Failure::from(&reason));
         assert_eq!((failure.what(), failure.next()), (&*reason.problem(), &*reason.remedy()));
+        let rest = failure.message.strip_suffix(&format!("; {}", failure.next()));
+        for reason in [&reason, &FailureReason::from(failure.clone())] {
+            assert_eq!(reason.without_remedy(), rest.unwrap_or(&failure.message));
+        }
         assert_eq!(failure.is_forbidden(), matches!(reason, FailureReason::Forbidden(_)));
         let lacks_key_memory = matches!(reason, FailureReason::KeyMemoryFull { .. });
         assert_eq!(failure.lacks_key_memory(), lacks_key_memory);

@@ -67,6 +67,18 @@ impl FailureReason {
         separate_remedy.map(Cow::from).or(remedy).unwrap_or_else(|| self.code().next().into())
     }
 
+    /// The problem and its effect, for a text that states the [remedy](Self::remedy) separately.
+    pub fn without_remedy(&self) -> String {
+        if let Self::Other(other) = self {
+            return other.without_remedy().to_owned();
+        }
+        let mut wording = self.wording();
+        if wording.separate_remedy.is_none() {
+            wording.remedy = None;
+        }
+        wording.to_string()
+    }
+
     fn wording(&self) -> Wording<'_> {
         match self {
             Self::Forbidden(denial) => {

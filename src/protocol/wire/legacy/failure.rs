@@ -15,6 +15,10 @@ const EFFECTS: [&str; 2] = ["; nothing was ", "; a read changes nothing"];
 /// How the reason of a released `EndpointError` begins if the node rejected the credentials.
 const ACCESS_DENIED_PREFIX: &str = "no access: ";
 
+/// The refusal of a node whose native front is off. It has the same released code as a refusal of
+/// credentials, so clients of all releases recognise it by these words, which must not change.
+pub const NATIVE_CLOSED: &str = "this node takes no clients of the native protocol; open it with the setting fronts, or ask another node";
+
 impl Failure {
     /// Whether the client's token does not allow the request.
     pub fn is_forbidden(&self) -> bool {
@@ -40,6 +44,13 @@ impl Failure {
             return KEY_MEMORY_REMEDY;
         }
         split_message(&self.message).1.unwrap_or_else(|| self.code.next())
+    }
+}
+
+impl OtherFailure {
+    /// The message, without the remedy if it ends with that.
+    pub(in crate::wire) fn without_remedy(&self) -> &str {
+        self.message.strip_suffix(&format!("; {}", self.remedy)).unwrap_or(&self.message)
     }
 }
 
@@ -104,6 +115,16 @@ pub fn mark_access_denied(why: &str) -> String {
 /// The reason that [`mark_access_denied`] was given, if that made this text.
 pub fn strip_access_denied(why: &str) -> Option<&str> {
     why.strip_prefix(ACCESS_DENIED_PREFIX)
+}
+
+/// Whether the reason of a failed dial is the refusal [`NATIVE_CLOSED`].
+pub fn is_native_closed(why: &str) -> bool {
+    why.ends_with(NATIVE_CLOSED)
+}
+
+/// Whether the reason of a released `EndpointError` is a node in another cluster than the client's.
+pub fn is_other_cluster(why: &str) -> bool {
+    why.contains(" belongs to another cluster (")
 }
 
 #[cfg(test)]
@@ -205,6 +226,15 @@ mod tests {
             let reason = translated(FailureCode::Damaged, message);
             assert!(matches!(reason, FailureReason::Other(_)), "{reason:?}");
         }
+    }
+
+    #[test]
+    fn a_closed_native_front_is_told_from_refused_credentials() {
+        assert!(is_native_closed(
+            "it refused: this node takes no clients of the native protocol; open it with the \
+             setting fronts, or ask another node"
+        ));
+        assert!(!is_native_closed("it refused: the token has expired; ask for a new one"));
     }
 
     #[test]

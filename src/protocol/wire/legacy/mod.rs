@@ -8,11 +8,16 @@ mod counted;
 mod failure;
 mod peers;
 mod renewal;
+mod status;
 pub(super) mod ttl;
 
-pub use failure::{mark_access_denied, ring_change_refusal, split_remedy, strip_access_denied};
+pub use failure::{
+    NATIVE_CLOSED, is_native_closed, is_other_cluster, mark_access_denied, ring_change_refusal,
+    split_remedy, strip_access_denied,
+};
 pub(super) use peers::peer_message_for;
 pub use renewal::renewal_put;
+pub use status::{progress, split_health_label};
 pub use ttl::{fold_ttl, unfold_ttl};
 
 use super::{Action, FLAG_BY_POLICY, FLAG_NO_DEFAULT_TTL, Request};
