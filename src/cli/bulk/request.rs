@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use async_channel::{Receiver, Sender};
 use ringdove_client::{GetResponse, RequestError};
-use ringdove_io::rt;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{Consistency, FailureReason, HistoryError, Level, Request, Response};
@@ -24,10 +23,8 @@ use crate::cli::connection::Client;
 use crate::cli::error::CliError;
 use crate::cli::input::{Entry, RecordError};
 use crate::cli::requests::past::{history_error, past_error};
+use crate::cli::requests::retries::Retries;
 
-/// The number of attempts at a request that may succeed later, and the first pause between them.
-const ATTEMPTS_MAX: u32 = 6;
-const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 /// The longest pause before a line that a full disk refused is sent again.
 const BACKOFF_MAX: Duration = Duration::from_millis(800);
 
@@ -315,10 +312,10 @@ impl Worker {
         done: &Sender<WorkerEvent>,
         make: impl Fn(u32) -> F,
     ) -> Result<T, LineOutcome> {
-        let mut pause = FIRST_BACKOFF;
+        let mut retries = Retries::DEFAULT;
         let mut refused: Option<Instant> = None;
-        for attempt in 1.. {
-            let answer = make(attempt).await;
+        loop {
+            let answer = make(retries.attempt).await;
             if let Some(why) = answer.as_ref().err().and_then(ReadOnly::of) {
                 if let Some(said) = self.refusals.first(why) {
                     // Sending fails only if the command has ended.
@@ -331,16 +328,12 @@ impl Worker {
                 if !self.refusals.should_retry(why, since) {
                     return Err(LineOutcome::ReadOnly(why));
                 }
-                rt::sleep(pause).await;
-                pause = (pause * 2).min(BACKOFF_MAX);
+                retries.pause(BACKOFF_MAX).await;
                 continue;
             }
             match answer {
                 Ok(answer) => return Ok(answer),
-                Err(error) if error.retryable() && attempt < ATTEMPTS_MAX && !self.is_stopped() => {
-                    rt::sleep(pause).await;
-                    pause *= 2;
-                }
+                Err(error) if error.retryable() && !self.is_stopped() && retries.next().await => {}
                 Err(error @ RequestError::Unreachable { .. }) => {
                     return Err(LineOutcome::Unreachable(error.into()));
                 }
@@ -369,6 +362,5 @@ impl Worker {
                 }
             }
         }
-        unreachable!("the last attempt returns")
     }
 }

@@ -21,10 +21,11 @@ use crate::cli::output::Output;
 use crate::cli::output::confirm::confirm;
 use crate::cli::render::{json_line, key_command, revert_writer};
 use crate::cli::requests::each_key::{
-    KeyFile, KeyOutcome, Pass, PassEnd, is_about_one_key, note_empty_prefix, retried,
+    KeyFile, KeyOutcome, Pass, PassEnd, is_about_one_key, note_empty_prefix,
 };
 use crate::cli::requests::key_pages::{KeyPages, KeyRange};
 use crate::cli::requests::past::{check_readable, past_error};
+use crate::cli::requests::retries::{Retries, retryable_if_idempotent};
 use crate::cli::words::{count, grouped, time};
 
 /// How many of the changes are shown before the question.
@@ -194,7 +195,9 @@ impl Revert<'_> {
         let command = HistoryCommand::Revert { to: self.args.to, until: self.until, dry_run };
         async move {
             let history = client.history(&key);
-            retried(|| history.revert_as(writer.clone(), command.clone())).await
+            Retries::DEFAULT
+                .run(retryable_if_idempotent, || history.revert_as(writer.clone(), command.clone()))
+                .await
         }
     }
 

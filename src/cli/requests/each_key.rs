@@ -9,7 +9,6 @@ use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 use ringdove_client::RequestError;
@@ -25,10 +24,6 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::process::termination;
 use crate::cli::render::{JsonBytes, json_line, key_text};
-
-/// The number of attempts at a request that may succeed later, and the first pause between them.
-const ATTEMPTS_MAX: u32 = 6;
-const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A list of keys in a temporary file.
 pub(in crate::cli) struct KeyFile {
@@ -168,21 +163,6 @@ fn bar(keys: u64, output: &Output) -> ProgressBar {
     );
     ProgressBar::new(keys)
         .with_style(style.expect("the template is well-formed").progress_chars("█▌░"))
-}
-
-/// Repeats a request that is safe to repeat, until it succeeds or no retry can help.
-pub(in crate::cli) async fn retried<T, F: Future<Output = Result<T, RequestError>>>(
-    attempt: impl Fn() -> F,
-) -> Result<T, RequestError> {
-    let mut pause = FIRST_BACKOFF;
-    for _ in 1..ATTEMPTS_MAX {
-        match attempt().await {
-            Err(error) if error.retryable() || error.may_have_applied() => rt::sleep(pause).await,
-            ended => return ended,
-        }
-        pause *= 2;
-    }
-    attempt().await
 }
 
 /// Whether the other keys may succeed after this error. If not, the command stops.

@@ -5,12 +5,11 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
-use ringdove_io::rt;
 use ringdove_protocol::wire::{KeyBounds, KeyQuery, PROTOCOL_KEYS, TypedKey, TypedKeyPage};
 
+use super::retries::Retries;
 use crate::cli::args::{BoundArgs, KeyEncoding};
 use crate::cli::connection::{Client, key_bytes};
 use crate::cli::error::CliError;
@@ -21,9 +20,6 @@ use crate::cli::words::list;
 
 /// The most keys in a page.
 pub(in crate::cli) const PAGE_KEYS: u32 = 2_000;
-/// The number of attempts at a page, and the first pause between them.
-const ATTEMPTS_MAX: u32 = 6;
-const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The keys that a command wants.
 #[derive(Debug, Clone)]
@@ -153,8 +149,8 @@ impl KeyPages {
     }
 
     async fn ask(&mut self, mut query: KeyQuery) -> Result<TypedKeyPage, CliError> {
-        let mut pause = FIRST_BACKOFF;
-        for attempt in 1.. {
+        let mut retries = Retries::DEFAULT;
+        loop {
             let bounds = self.is_sorted.then_some(&self.range.bounds);
             match self.client.unchecked_key_page(&query, bounds).await {
                 Ok(page) => return Ok(page),
@@ -167,12 +163,10 @@ impl KeyPages {
                     self.is_sorted = false;
                     self.sorted_from = std::mem::take(&mut query.after);
                 }
-                Err(error) if error.retryable() && attempt < ATTEMPTS_MAX => rt::sleep(pause).await,
+                Err(error) if error.retryable() && retries.next().await => {}
                 Err(error) => return Err(error.into()),
             }
-            pause *= 2;
         }
-        unreachable!("the last attempt returns")
     }
 
     /// The cursor of the next page; `None` at the end of the list.

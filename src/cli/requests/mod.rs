@@ -6,5 +6,6 @@ pub(super) mod key_pages;
 pub(super) mod leases;
 pub(super) mod past;
 pub(super) mod reads;
+pub(super) mod retries;
 pub(super) mod serial;
 pub(super) mod writes;

@@ -14,7 +14,6 @@ mod redis;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::time::Duration;
 
 use async_channel::{Receiver, Sender};
 use ringdove_client::RequestError;
@@ -41,15 +40,13 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::json_line;
 use crate::cli::requests::leases;
+use crate::cli::requests::retries::Retries;
 use crate::cli::typed::import::{Import, Outcome};
 use crate::cli::words::{count, grouped};
 use crate::server::{is_backup, ran_alone, synced_batches};
 
 /// The number of writes in flight, and of values read ahead.
 const IN_FLIGHT: usize = 16;
-/// The number of attempts at a write that may succeed later, and the first pause between them.
-const ATTEMPTS_MAX: u32 = 6;
-const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 /// The number of failed values that are named one by one.
 const NAMED_MAX: usize = 20;
 
@@ -302,16 +299,11 @@ async fn write_typed(
     beside: bool,
 ) -> Result<Imported, String> {
     let import = Import { client, key, value, chosen, skip_existing: false, earlier: 0, beside };
-    let (mut pause, mut tries) = (FIRST_BACKOFF, 1);
-    loop {
-        match import.run().await.map(|report| report.outcome) {
-            Ok(Outcome::Expired) => return Ok(Imported::Expired),
-            Ok(Outcome::Contradicted(why)) => return Err(why),
-            Ok(_) => return Ok(Imported::Written),
-            Err(error) if error.retryable() && tries < ATTEMPTS_MAX => rt::sleep(pause).await,
-            Err(error) => return Err(error.problem()),
-        }
-        (pause, tries) = (pause * 2, tries + 1);
+    let report = Retries::DEFAULT.run(RequestError::retryable, || import.run()).await;
+    match report.map_err(|error| error.problem())?.outcome {
+        Outcome::Expired => Ok(Imported::Expired),
+        Outcome::Contradicted(why) => Err(why),
+        _ => Ok(Imported::Written),
     }
 }
 
@@ -329,14 +321,9 @@ async fn write_one(
     let mut write = put.retry(value.meta.operation).into_write();
     write.put.writer.clone_from(&value.meta.writer);
     let expiry = value.meta.expires_at().map(Expiry::At);
-    let (mut pause, mut tries) = (FIRST_BACKOFF, 0);
-    while let Some(attempt) = expiry::attempt(&write, expiry) {
-        tries += 1;
-        match client.execute(Request::Put(attempt)).await {
-            Err(error) if error.retryable() && tries < ATTEMPTS_MAX => rt::sleep(pause).await,
-            ended => return ended.map(|_| Imported::Written),
-        }
-        pause *= 2;
-    }
-    Ok(Imported::Expired)
+    let attempt = || async {
+        let Some(write) = expiry::attempt(&write, expiry) else { return Ok(Imported::Expired) };
+        client.execute(Request::Put(write)).await.map(|_| Imported::Written)
+    };
+    Retries::DEFAULT.run(RequestError::retryable, attempt).await
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use ringdove_client::{RequestError, Terms};
 use ringdove_core::resp::stored_bytes;
-use ringdove_io::rt;
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{
     Command, CommandResult, Conditions, Consistency, Description, End, Expiry, FailureReason,
@@ -17,13 +16,13 @@ use ringdove_protocol::wire::{
 use super::keys::{Header, Kind, Page, SourceKey};
 use crate::cli::args::expiry::{self, is_same_deadline};
 use crate::cli::connection::Client;
+use crate::cli::requests::retries::{Retries, retryable_if_idempotent};
 use crate::cli::typed::lines::parts;
 use crate::cli::typed::{run, unfitting};
 use crate::cli::words::time;
 
-/// The number of attempts at a request that may succeed later, and the first pause between them.
+/// The number of attempts at a request that may succeed later.
 const ATTEMPTS_MAX: u32 = 8;
-const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 /// Deleting a large collection takes a while.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -170,17 +169,8 @@ impl Cluster {
         // A key keeps its deadline, also if it has none.
         let terms =
             Terms { write: self.chosen, no_default_ttl: true, timeout: Some(TIMEOUT), read: None };
-        let mut pause = FIRST_BACKOFF;
-        for _ in 1..ATTEMPTS_MAX {
-            match run(&self.client, &header.key, commands.clone(), terms).await {
-                Err(error) if error.retryable() || error.may_have_applied() => {
-                    rt::sleep(pause).await
-                }
-                ended => return ended.map(|(results, _)| results),
-            }
-            pause *= 2;
-        }
-        run(&self.client, &header.key, commands, terms).await.map(|(results, _)| results)
+        let attempt = || run(&self.client, &header.key, commands.clone(), terms);
+        Ok(Retries::with_attempts(ATTEMPTS_MAX).run(retryable_if_idempotent, attempt).await?.0)
     }
 
     async fn describe(&self, header: &Header) -> Result<Option<Description>, RequestError> {

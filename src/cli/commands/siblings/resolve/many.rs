@@ -20,10 +20,11 @@ use crate::cli::output::Output;
 use crate::cli::output::confirm::confirm;
 use crate::cli::render::{NumberedValues, json_line};
 use crate::cli::requests::each_key::{
-    KeyFile, KeyOutcome, Pass, PassEnd, is_about_one_key, note_empty_prefix, retried,
+    KeyFile, KeyOutcome, Pass, PassEnd, is_about_one_key, note_empty_prefix,
 };
 use crate::cli::requests::key_pages::{KeyPages, KeyRange};
 use crate::cli::requests::reads::read_omitted;
+use crate::cli::requests::retries::{Retries, retryable_if_idempotent};
 use crate::cli::words::{count, grouped};
 use crate::merge::union_of;
 
@@ -101,7 +102,11 @@ pub(super) async fn resolve_many(
     let work = |key| {
         let (client, args) = (client.clone(), Arc::clone(&shared));
         // Each attempt reads again, so one after an unknown outcome finds what that has left.
-        async move { retried(|| resolve_one(&client, &key, &args)).await }
+        async move {
+            Retries::DEFAULT
+                .run(retryable_if_idempotent, || resolve_one(&client, &key, &args))
+                .await
+        }
     };
     let end = keys
         .for_each(Pass { in_flight: IN_FLIGHT, writes: !args.dry_run }, output, work, report)
