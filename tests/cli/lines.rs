@@ -1,7 +1,7 @@
 //! `put --lines` and `get --lines`: `put` accepts the output of `get`, and the last line of a key
 //! wins.
 
-use ringdove_protocol::wire::{Failure, FailureCode, Message};
+use ringdove_protocol::wire::{Failure, FailureCode, Message, Outcome, PutReply};
 
 use super::played::{Port, written};
 use super::process::{Ended, Peer, directory, ringdove};
@@ -28,6 +28,25 @@ fn the_last_of_the_lines_that_write_one_key_wins() {
     }
     assert_eq!(values, ["1", "1", "2", "3", "4", "5", "6", "7", "8", "9"]);
     Ended::of(put.wait_with_output().expect("it ends")).with(0);
+}
+
+#[test]
+fn a_line_stays_unknown_if_its_retries_are_refused() {
+    let dir = directory();
+    let file = dir.path().join("lines.tsv");
+    std::fs::write(&file, "a\t1\n").expect("written");
+    let port = Port::open();
+    let (file, addr) = (file.to_str().expect("UTF-8"), port.addr());
+    let put = ringdove(&["put", "--lines", file, "--blind", "--endpoint", &addr]).spawn();
+    let mut node = port.accept();
+    let Message::PutReply(reply) = written() else { panic!("the reply to a put") };
+    let request = node.request();
+    node.reply(&request, Message::PutReply(PutReply { outcome: Outcome::Unknown, ..reply }));
+    while let Some(request) = node.next() {
+        node.reply(&request, Message::Failure(Failure::new(FailureCode::LevelNotMet, "too few")));
+    }
+    let ended = Ended::of(put.expect("it runs").wait_with_output().expect("it ends")).with(5);
+    assert!(ended.out.contains("0 written, 1 unknown, 0 failed"), "{}", ended.out);
 }
 
 #[test]

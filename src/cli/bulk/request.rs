@@ -314,8 +314,12 @@ impl Worker {
     ) -> Result<T, LineOutcome> {
         let mut retries = Retries::DEFAULT;
         let mut refused: Option<Instant> = None;
+        let mut unknown = None;
         loop {
             let answer = make(retries.attempt).await;
+            if let Some(error) = answer.as_ref().err().filter(|it| it.may_have_applied()) {
+                unknown = Some(error.problem());
+            }
             if let Some(why) = answer.as_ref().err().and_then(ReadOnly::of) {
                 if let Some(said) = self.refusals.first(why) {
                     // Sending fails only if the command has ended.
@@ -353,10 +357,11 @@ impl Worker {
                 {
                     return Err(LineOutcome::Unreachable(past_error(key.bucket(), error)));
                 }
-                Err(error) if error.may_have_applied() => {
-                    return Err(LineOutcome::Unknown(error.problem()));
-                }
                 Err(error) => {
+                    // The refusal of a retry says nothing about the attempts before it.
+                    if let Some(why) = unknown {
+                        return Err(LineOutcome::Unknown(why));
+                    }
                     self.shortfalls.failed(key, &error);
                     return Err(LineOutcome::Failed(error.problem()));
                 }
