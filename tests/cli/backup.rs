@@ -5,12 +5,10 @@ use std::os::unix::fs::{FileExt, PermissionsExt, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
 use super::process::{Ended, Peer, directory, ringdove, run};
-use crate::tools::TIMEOUT;
 use crate::tools::environment;
 
 #[test]
@@ -137,18 +135,6 @@ fn a_broken_last_batch_is_answered_with_salvage_and_counted_as_a_gap() {
     }
 }
 
-/// Tries until there is a result.
-fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let end = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(result) = attempt() {
-            return result;
-        }
-        assert!(Instant::now() < end, "it never happened");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
 /// The values of a key as `get -o json` shows them.
 fn shown(peer: &Peer, key: &str) -> Vec<Value> {
     let got = peer.run(&["get", key, "-o", "json"]).json();
@@ -178,7 +164,7 @@ fn a_backup_is_detached_or_imported_with_its_siblings_and_ttls() {
     let start: Vec<&str> = told["next"].as_str().expect("a command").split(' ').skip(1).collect();
     let detached = Peer::serving(&start);
     assert_eq!(shown(&detached, "cart").len(), 2);
-    eventually(|| (detached.run(&["get", "brief"]).code != 0).then_some(()));
+    detached.wait_while("get brief", |it| it.code == 0).with(3);
 
     let target = Peer::start(path("target").as_ref());
     target.run(&["put", "session", "bob"]).with(0);
@@ -318,13 +304,14 @@ fn doctor_names_unreadable_values_and_its_commands_let_the_rebalancing_end() {
     let bob = start("bob", &["--seeds", &ann.addr]);
     bob.run(&["apply", "leave", "ann"]).with(0);
     // `doctor` on the other member names the corrupt values, too.
-    let commands = eventually(|| {
-        let told = bob.run(&["doctor"]).out;
+    let deletes = |told: &str| {
         let commands = told.split('`').filter(|part| part.starts_with("ringdove delete"));
-        let commands: Vec<String> = commands.map(str::to_owned).collect();
-        (commands.len() == 3 && told.contains("ann cannot read a value of key cart"))
-            .then_some(commands)
+        Vec::from_iter(commands.map(str::to_owned))
+    };
+    let told = bob.eventually("doctor", |it| {
+        deletes(&it.out).len() == 3 && it.out.contains("ann cannot read a value of key cart")
     });
+    let commands = deletes(&told.out);
     bob.run(&["doctor", "--check"]).with(8);
     for command in commands {
         let script = format!("ringdove() {{ \"$0\" \"$@\"; }}; {command}");

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use super::history::{eventually, mark};
+use super::history::{keep_history_of, mark};
 use super::process::{Peer, directory, ringdove, run};
 use super::tools::free_addr;
 use crate::tools::TIMEOUT;
@@ -92,8 +92,7 @@ fn a_revert_ends_by_the_slowest_clock() {
     let [_slow, right] =
         [0, 1].map(|node| start_node(dir.path(), &addrs, node, &[("FAKETIME", "-0.8")]));
     run(&["status", "--wait", "10m", "--endpoint", &all]).with(0);
-    eventually(&right, "bucket set default --history 1h", |it| it.code == 0);
-    eventually(&right, "get nothing --at now", |it| it.code == 3);
+    keep_history_of(&right, "default", "1h");
     let good = mark();
     std::thread::sleep(Duration::from_secs(2));
     // The other node could have stamped a write after the command's start just like this one. On a
@@ -103,7 +102,8 @@ fn a_revert_ends_by_the_slowest_clock() {
         right.typed(&format!("revert k --to {good} --dry-run")).code == 4
     });
     assert!(is_left, "a key that has just changed is reverted");
-    eventually(&right, &format!("revert k --to {good} --yes"), |it| it.code == 0);
+    right.wait_while(&format!("revert k --to {good} --dry-run"), |it| it.code == 4).with(0);
+    right.typed(&format!("revert k --to {good} --yes")).with(0);
     right.typed("get k").with(3);
 }
 

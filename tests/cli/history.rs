@@ -1,32 +1,32 @@
 //! Buckets with history: versions, reads of the past, reverts, and three-way merges.
 
 use std::thread::sleep;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
 use super::process::{Ended, Peer, directory, ringdove, run};
 use super::silent::redis_replies;
 use super::stable::Three;
-use crate::tools::TIMEOUT;
 
-/// Repeats a command until it ends as wanted.
-pub fn eventually(peer: &Peer, line: &str, is_done: impl Fn(&Ended) -> bool) -> Ended {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let ended = peer.typed(line);
-        if is_done(&ended) {
-            return ended;
-        }
-        assert!(Instant::now() < deadline, "{line}: {}{}", ended.out, ended.err);
-        sleep(Duration::from_millis(100));
-    }
+/// Gives a bucket a history, and waits until that can be read.
+pub fn keep_history_of(peer: &Peer, bucket: &str, period: &str) {
+    peer.typed(&format!("bucket set {bucket} --history {period}")).with(0);
+    wait_for_history(peer, bucket);
 }
 
-/// Gives the bucket `default` a history, and waits until that can be read.
 fn keep_history(peer: &Peer, period: &str) {
-    eventually(peer, &format!("bucket set default --history {period}"), |it| it.code == 0);
-    eventually(peer, "get nothing --at now", |it| it.code == 3);
+    keep_history_of(peer, "default", period);
+}
+
+/// Waits until the replicas have the policy of a bucket, and have prepared its history.
+fn wait_for_history(peer: &Peer, bucket: &str) {
+    let is_pending = |it: &Ended| {
+        // A history that is ready may still begin a moment in the future.
+        let states = ["no_history", "history_not_ready", "outside_history"];
+        it.code == 7 && states.iter().any(|state| it.error()["detail"] == *state)
+    };
+    peer.wait_while(&format!("get nothing --at now -b {bucket} -o json"), is_pending).with(3);
 }
 
 /// A time after all writes so far, and before all later ones.
@@ -133,14 +133,14 @@ fn nothing_is_left_after_the_period_or_without_the_policy() {
         ],
     );
     for key in ["gone", "cart"] {
-        eventually(&peer, &format!("history {key}"), |it| it.code == 3);
+        peer.wait_while(&format!("history {key}"), |it| it.code == 0).with(3);
     }
-    eventually(&peer, "history kept -o json", |it| {
+    peer.eventually("history kept -o json", |it| {
         it.json()["versions"].as_array().map(Vec::len) == Some(1)
     });
     assert!(peer.typed("bucket set default --available").with(2).err.contains("delete history"));
     all(&peer, &["bucket unset default --yes"]);
-    eventually(&peer, "status -o json", |it| it.json()["node_history_bytes"] == 0);
+    peer.eventually("status -o json", |it| it.json()["node_history_bytes"] == 0);
     assert_eq!(peer.typed("get kept").with(0).out, "b");
 }
 
@@ -155,7 +155,7 @@ fn a_detached_backup_keeps_a_history_that_its_cluster_has_pruned() {
     let then = mark();
     all(&peer, &["put cart new"]);
     run(&["backup", &backup, "--data", &data]).with(0);
-    eventually(&peer, "history cart", |it| !it.out.contains("old"));
+    peer.eventually("history cart", |it| !it.out.contains("old"));
     run(&["restore", &backup, "--data", &copy, "--detach"]).with(0);
     assert_eq!(
         Peer::start(copy.as_ref()).typed(&format!("get cart --at {then}")).with(0).out,
@@ -185,13 +185,17 @@ fn a_revert_brings_back_keys_of_all_types_while_a_node_is_down() {
     all(three.at(1), &deletes.each_ref().map(String::as_str));
     all(three.at(1), &["map set cart milk 1", "put created a"]);
     assert_eq!(contents(three.at(2), &format!("--at {good}")), wanted);
-    let told = eventually(three.at(2), &format!("export --at {good} --final"), |it| it.code == 0);
+    three.at(2).eventually("status -o json", |it| {
+        let status = it.json();
+        status["hints_pending"] == 0 && status["missing"] == json!([])
+    });
+    let told = three.at(2).typed(&format!("export --at {good} --final")).with(0);
     assert!(told.err.contains("is final"), "{}", told.err);
     assert_eq!(three.at(2).typed(&format!("get cart --at {good}")).with(0).out, "tea\t2\n");
 
     three.peers[0].take().expect("it runs").stop();
     let peer = three.at(1);
-    eventually(peer, "doctor -o json", |it| it.out.contains("history-not-pruned"));
+    peer.eventually("doctor -o json", |it| it.out.contains("history-not-pruned"));
     peer.typed(&format!("export --at {good} --final")).with(5);
     let damaged = contents(peer, "");
     let planned =
@@ -249,7 +253,7 @@ fn a_revert_undoes_a_ttl_that_has_ended_after_the_period_to_undo() {
     all(&peer, &["expire text 2s", "expire tags 2s"]);
     let until = mark();
     for key in ["text", "tags"] {
-        eventually(&peer, &format!("history {key}"), |it| it.out.contains("expiry"));
+        peer.eventually(&format!("history {key}"), |it| it.out.contains("expiry"));
     }
     peer.typed(&format!("revert --to {good} --until {until} --yes")).with(0);
     assert_eq!(contents(&peer, ""), before);
@@ -412,15 +416,16 @@ fn a_version_from_before_a_gap_in_the_history_is_no_ancestor() {
     three.at(0).run(&["put", "cart", r#"["tea"]"#, "-w", "all"]).with(0);
     // Without this node the old versions cannot be deleted.
     assert_eq!(three.peers[2].take().expect("it runs").stop(), 0);
-    eventually(three.at(0), "bucket set default --available --yes", |it| it.code == 0);
+    three.wait_until_rest_is_down();
+    three.at(0).typed("bucket set default --available --yes").with(0);
     for peer in [0, 1] {
-        eventually(three.at(peer), "history cart", |it| it.code == 7);
+        three.at(peer).wait_while("history cart", |it| it.code == 0).with(7);
     }
     fork(three.at(0), "cart", [r#"["tea","jam"]"#, r#"["tea"]"#, r#"["tea","jam","milk"]"#]);
-    eventually(three.at(0), "bucket set default --history 1h", |it| it.code == 0);
+    three.at(0).typed("bucket set default --history 1h").with(0);
     three.at(0).typed("siblings resolve cart --merge json").with(4);
     three.restart(2);
-    eventually(three.at(0), "get nothing --at now", |it| it.code == 3);
+    wait_for_history(three.at(0), "default");
     let told = three.at(0).typed("siblings resolve cart --merge json").with(4);
     assert!(told.err.contains("no history reaches back"), "{}", told.err);
 }
@@ -431,8 +436,7 @@ fn a_revert_in_a_serial_bucket_takes_any_number_of_versions_and_passes_a_key_tha
     let dir = directory();
     let peer = Peer::start(dir.path());
     let bucket = "-b serial:db256";
-    eventually(&peer, "bucket set serial:db256 --history 1h", |it| it.code == 0);
-    eventually(&peer, &format!("get nothing --at now {bucket}"), |it| it.code == 3);
+    keep_history_of(&peer, "serial:db256", "1h");
     let redis = |commands: &[&str]| {
         redis_replies(&peer, ["SELECT 256"].iter().chain(commands).map(|it| (*it).to_owned()))
     };

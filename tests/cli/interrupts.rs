@@ -120,9 +120,7 @@ fn a_second_interrupt_ends_a_stop_that_waits() {
     let wait = ["-w", "all", "--timeout", "1m", "--endpoint", &first.addr];
     let put = ringdove(&[&["put", "k", "v"], &wait[..]].concat()).spawn();
     let mut put = put.expect("it runs");
-    while first.run(&["get", "k", "-r", "one"]).code != 0 {
-        assert!(put.try_wait().expect("its child").is_none(), "the write was never in flight");
-    }
+    first.wait_for_key("k -r one");
     let code = loop {
         signal(&first.child, Signal::INT);
         if let Some(status) = first.child.try_wait().expect("its child") {

@@ -7,6 +7,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::Value;
@@ -201,6 +202,30 @@ impl Peer {
     /// Runs a command whose words have no blanks.
     pub fn typed(&self, line: &str) -> Ended {
         self.run(&Vec::from_iter(line.split(' ')))
+    }
+
+    /// Repeats a command while it reports a state that will pass, and returns its next result.
+    /// `is_pending` must name that state exactly, so that no other error is hidden.
+    pub fn wait_while(&self, line: &str, is_pending: impl Fn(&Ended) -> bool) -> Ended {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let ended = self.typed(line);
+            if !is_pending(&ended) {
+                return ended;
+            }
+            assert!(Instant::now() < deadline, "{line}: {}{}", ended.out, ended.err);
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    /// Repeats a command that must succeed each time, until it shows what is wanted.
+    pub fn eventually(&self, line: &str, is_done: impl Fn(&Ended) -> bool) -> Ended {
+        self.wait_while(line, |it| it.code == 0 && !is_done(it)).with(0)
+    }
+
+    /// Waits until a key that is being written can be read with these arguments of `get`.
+    pub fn wait_for_key(&self, arguments: &str) {
+        self.wait_while(&format!("get {arguments}"), |it| it.code == 3).with(0);
     }
 
     pub fn fed(&self, args: &[&str], input: &[u8]) -> Ended {

@@ -425,8 +425,8 @@ fn siblings_that_do_not_fit_into_one_answer_are_shown_and_resolved() {
 fn a_list_after_a_cut_has_the_conflict_or_says_that_replicas_catch_up() {
     let mut three = Three::start();
     let alone = |three: &Three, peer: usize, value: &str| {
-        let line = format!("put k {value} --blind -w one --available");
-        super::history::eventually(three.at(peer), &line, |it| it.code == 0);
+        three.wait_until_rest_is_down();
+        three.at(peer).typed(&format!("put k {value} --blind -w one --available")).with(0);
     };
     three.peers[1] = None;
     three.peers[2] = None;
@@ -436,7 +436,7 @@ fn a_list_after_a_cut_has_the_conflict_or_says_that_replicas_catch_up() {
     alone(&three, 1, "bob");
     three.revive(2);
     three.restart(0);
-    super::history::eventually(three.at(2), "siblings list", |it| {
+    three.at(2).eventually("siblings list", |it| {
         let has_key = it.out.contains("default  k");
         assert!(has_key || it.out.contains("catching up"), "{}", it.out);
         has_key && !it.out.contains("catching up")

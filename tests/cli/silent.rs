@@ -141,7 +141,7 @@ fn commands_get_past_a_node_that_stops_while_they_run() {
     let mut put = ringdove(&args).stdin(Stdio::piped()).spawn().expect("it runs");
     let mut lines = put.stdin.take().expect("piped");
     lines.write_all(b"before\tv\n").expect("it reads");
-    while three.at(1).run(&["get", "before"]).code != 0 {}
+    three.at(1).wait_for_key("before");
     three.at(0).freeze();
     for number in 0..20 {
         writeln!(lines, "k{number}\tv").expect("it reads");
@@ -176,7 +176,7 @@ fn a_load_gets_past_a_replica_that_stops_while_it_runs() {
     let mut lines = put.stdin.take().expect("piped");
     // After these the command has connections to the replicas.
     (0..1000).for_each(|number| writeln!(lines, "k{number}\tv").expect("it reads"));
-    while peers[0].run(&["get", "k999"]).code != 0 {}
+    peers[0].wait_for_key("k999");
     peers[4].freeze();
     (1000..2000).for_each(|number| writeln!(lines, "k{number}\tv").expect("it reads"));
     drop(lines);

@@ -55,6 +55,15 @@ impl Three {
         run(&["status", "--wait", "10m", "--endpoint", &all]).with(0);
     }
 
+    /// Waits until each running node has noticed that the others are down.
+    pub(super) fn wait_until_rest_is_down(&self) {
+        let running = self.peers.iter().flatten();
+        let count = running.clone().count();
+        for peer in running {
+            peer.eventually("status -o json", |it| it.json()["members_up"] == count);
+        }
+    }
+
     pub(super) fn at(&self, peer: usize) -> &Peer {
         self.peers[peer].as_ref().expect("it runs")
     }

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use serde_json::json;
 
-use super::history::{eventually, json_lines, mark};
+use super::history::{json_lines, keep_history_of, mark};
 use super::process::{Ended, Peer, directory, run};
 
 const JOBS: &str = r#"{"bucket":"serial:q","key":"jobs","data_type":"list","members":[{"index":0,"value":"b"},{"index":1,"value":"a"},{"index":2,"value":"b"}]}"#;
@@ -41,7 +41,7 @@ fn an_export_of_a_serial_bucket_keeps_texts_like_leases_and_passes_keys_that_hav
     let expiring = (0..600).map(|key| format!("SET k{key} v PX {}", 200 + 5 * key));
     super::silent::redis_replies(&peer, std::iter::once("SELECT 256".to_owned()).chain(expiring));
     let has_two_lines = |ended: &Ended| ended.out.lines().count() == 2;
-    let exported = eventually(&peer, "export -b serial:db256", has_two_lines).with(0).out;
+    let exported = peer.eventually("export -b serial:db256", has_two_lines).out;
     peer.fed(&["delete", "--lines", "-", "-b", "serial:db256"], b"text\nreal\n").with(0);
     peer.fed(&["import", "-"], exported.as_bytes()).with(0);
     assert_eq!(peer.typed("keys -b serial:db256").with(0).out, "text\n");
@@ -53,8 +53,7 @@ fn a_list_is_imported_listed_exported_reverted_and_backed_up() {
     let dir = directory();
     let path = |name: &str| dir.path().join(name).display().to_string();
     let peer = Peer::start(&dir.path().join("data"));
-    eventually(&peer, "bucket set serial:q --history 1h", |it| it.code == 0);
-    eventually(&peer, "get nothing --at now -b serial:q", |it| it.code == 3);
+    keep_history_of(&peer, "serial:q", "1h");
     peer.fed(&["import", "-"], JOBS.as_bytes()).with(0);
     let export =
         |flags: &str| json_lines(&peer.typed(&format!("export -b serial:q {flags}")).with(0).out);

@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use ringdove::rt;
 use ringdove::server::{NodeConfig, StartError, back_up, restore, restore_detached, verify};
@@ -14,7 +13,7 @@ use ringdove_protocol::wire::Level;
 use super::{Cluster, eventually, free_addr, get, key, put, values};
 use crate::start_node;
 use crate::start_node_with;
-use crate::tools::node_options;
+use crate::tools::{TIMEOUT, node_options};
 use crate::try_start;
 
 impl Cluster {
@@ -132,13 +131,9 @@ fn all_nodes_restored_at_once_go_on_with_the_values_of_their_backups() {
 /// Acquires a lease and releases it, and returns its fencing number.
 fn next_fence(cluster: &Cluster, node: usize) -> u64 {
     let lease = cluster.client(node).lease(&key("leader"));
-    let fence = eventually("the lease is granted", || {
-        let answer = rt::block_on(lease.acquire(Duration::from_secs(2)).send());
-        answer.map_err(|it| it.to_string())?.acquired().ok_or_else(|| "it is held".to_owned())
-    })
-    .fence;
-    // A lease that is not released ends with its TTL.
-    _ = rt::block_on(async { lease.release(fence).await });
+    let answer = rt::block_on(lease.acquire(TIMEOUT).send()).unwrap();
+    let fence = answer.acquired().expect("no one holds it").fence;
+    rt::block_on(async { lease.release(fence).await }).unwrap();
     fence
 }
 
@@ -148,6 +143,7 @@ fn fencing_numbers_grow_after_a_majority_was_restored() {
     next_fence(&cluster, 0);
     (0..2).for_each(|node| cluster.back_up(node));
     cluster.nodes[2].take().unwrap().stop();
+    cluster.wait_for_up(0, 2);
     // Only the two nodes that are restored know of these.
     let lost = (0..5).map(|_| next_fence(&cluster, 0)).max().unwrap();
     for node in 0..2 {
@@ -156,6 +152,7 @@ fn fencing_numbers_grow_after_a_majority_was_restored() {
     }
     (0..3).for_each(|node| cluster.start_node(node));
     cluster.wait_until_whole();
+    (0..3).for_each(|node| cluster.wait_until_caught_up(node));
     let next = next_fence(&cluster, 2);
     assert!(next > lost, "{next} follows {lost}");
 }

@@ -127,8 +127,6 @@ fn a_damaged_log_comes_back_from_the_peers_once_it_is_moved_aside() {
         Ok(())
     });
     // The restore-detection file shows a loss, so this replica counts only once it has caught up.
-    eventually("the copy counts again", || {
-        let got = get(&back, "k7", Level::All).map_err(|error| error.to_string())?;
-        if values(&got) == ["v7"] { Ok(()) } else { Err(format!("{got:?}")) }
-    });
+    cluster.wait_until_caught_up(2);
+    assert_eq!(values(&get(&back, "k7", Level::All).unwrap()), ["v7"]);
 }

@@ -56,7 +56,7 @@ fn names(prefix: &str, count: usize) -> Vec<String> {
 
 #[test]
 fn any_node_continues_a_cursor_for_any_prefix() {
-    let cluster = Cluster::for_watches(&[1, 2, 4, 1]);
+    let cluster = Cluster::start(&[1, 2, 4, 1]);
     let clients = Vec::from_iter((0..4).map(|node| cluster.client(node)));
     let mut cursor = now(&clients[3]);
     for (node, client) in clients.iter().enumerate() {
@@ -71,7 +71,7 @@ fn any_node_continues_a_cursor_for_any_prefix() {
 
 #[test]
 fn consumers_miss_nothing_while_a_node_dies_and_another_joins() {
-    let mut cluster = Cluster::for_watches(&[2, 1, 1]);
+    let mut cluster = Cluster::start(&[2, 1, 1]);
     let (writer, wanted) = (cluster.client_of_all(1), names("k", 60));
     let feeds = Vec::from_iter((0..3).map(|node| {
         let client = cluster.client_of_all(node);
@@ -97,7 +97,7 @@ fn consumers_miss_nothing_while_a_node_dies_and_another_joins() {
 
 #[test]
 fn a_conflict_from_a_split_is_reported_when_it_heals() {
-    let cluster = Cluster::for_watches(&[1, 2, 1]);
+    let cluster = Cluster::start(&[1, 2, 1]);
     let [alone, others] = [0, 1].map(|node| cluster.client(node));
     let cursor = now(&others);
     cluster.cut_off_first();
@@ -115,7 +115,7 @@ fn a_conflict_from_a_split_is_reported_when_it_heals() {
 
 #[test]
 fn a_consumer_is_reset_if_a_quorum_of_nodes_has_lost_what_it_had_not_read() {
-    let mut cluster = Cluster::for_watches(&[1, 2, 1]);
+    let mut cluster = Cluster::start(&[1, 2, 1]);
     let cursor = now(&cluster.client(2));
     write(&cluster.client(2), "unread", 1);
     for node in 0..2 {
@@ -132,7 +132,7 @@ fn a_consumer_is_reset_if_a_quorum_of_nodes_has_lost_what_it_had_not_read() {
 
 #[test]
 fn the_cursor_of_another_cluster_ends_the_stream() {
-    let [ours, theirs] = [(); 2].map(|()| Cluster::for_watches(&[1]));
+    let [ours, theirs] = [(); 2].map(|()| Cluster::start(&[1]));
     let mut feed = ours.client(0).changes("default").after(now(&theirs.client(0))).stream();
     let error = block_on(feed.next()).unwrap().unwrap_err();
     assert!(error.to_string().contains("not from the feed of this cluster"), "{error}");
@@ -142,7 +142,7 @@ fn the_cursor_of_another_cluster_ends_the_stream() {
 #[test]
 fn graceful_restarts_lose_no_change_even_if_the_consumer_is_away() {
     for shards in [&[2][..], &[1, 2, 1]] {
-        let mut cluster = Cluster::for_watches(shards);
+        let mut cluster = Cluster::start(shards);
         let cursor = now(&cluster.client(0));
         let wanted = names("k", 4);
         for (name, node) in wanted.iter().zip((0..shards.len()).cycle()) {
@@ -158,7 +158,7 @@ fn graceful_restarts_lose_no_change_even_if_the_consumer_is_away() {
 #[test]
 fn a_saved_journal_that_is_damaged_or_outdated_resets_the_consumer() {
     for is_damaged in [false, true] {
-        let mut cluster = Cluster::for_watches(&[1]);
+        let mut cluster = Cluster::start(&[1]);
         let cursor = now(&cluster.client(0));
         cluster.nodes[0].take().unwrap().stop();
         let path = cluster.config(0).data.join("journal-0");
@@ -179,7 +179,7 @@ fn a_saved_journal_that_is_damaged_or_outdated_resets_the_consumer() {
 
 #[test]
 fn a_consumer_leaves_a_minority_unless_it_knows_no_other_node() {
-    let cluster = Cluster::for_watches(&[1; 5]);
+    let cluster = Cluster::start(&[1; 5]);
     let cursor = now(&cluster.client(0));
     let follow = |client: Client| client.changes("default").after(cursor.clone()).stream();
     let mut running = follow(cluster.client_of_all(0));

@@ -109,13 +109,9 @@ fn a_full_disk_refuses_writes_and_takes_them_again_once_there_is_space() {
     // A waiting write, if any, takes the space reserved for deletes.
     if waits {
         std::fs::remove_file(&ballast).unwrap();
+        is_so("healthy", "");
     }
-    eventually("a delete succeeds", || {
-        let deleted = rt::block_on(client.delete(&key("first")).send());
-        let refused = deleted.as_ref().is_err_and(|error| error.to_string().contains("no room"));
-        assert!(waits || !refused, "there is room for a delete: {deleted:?}");
-        deleted.map_err(|error| error.to_string())
-    });
+    rt::block_on(client.delete(&key("first")).send()).expect("there is room for a delete");
     assert!(get(&client, "first", Level::Quorum).unwrap().values.is_empty());
 
     if !waits {
@@ -254,8 +250,7 @@ fn a_member_whose_shards_have_filled_its_disk_is_emptied_by_deletes() {
     for number in 0..batches.expect("the keys are larger than the disk") {
         eventually("the keys are deleted", || {
             let replies = redis.pipeline(&batch("DEL #", number));
-            let refused = replies.into_iter().find(|it| matches!(it, Reply::Error(_)));
-            refused.map_or(Ok(()), |it| Err(format!("{it:?}")))
+            replies.into_iter().try_for_each(unless_full)
         });
     }
     cluster.wait_until_whole();
@@ -316,7 +311,7 @@ fn a_node_starts_on_a_full_disk_and_serves_what_it_has() {
         eventually("a new value is refused", || {
             match rt::block_on(client.put(&key("new"), "too much").send()) {
                 Err(ClientError::Refused(why)) if why.code == FailureCode::DiskFull => Ok(()),
-                other => Err(format!("{other:?}")),
+                other => Err(format!("it fits into the log: {:?}", other.unwrap())),
             }
         });
         rt::block_on(client.delete(&key(&format!("k{start}"))).send()).expect("a delete is taken");
@@ -386,9 +381,13 @@ fn a_node_that_has_filled_its_quota_can_be_restarted_and_emptied() {
     for number in 0..written {
         assert_eq!(redis.ask(&format!("DEL k{number}")), Reply::Number(1));
     }
-    eventually("compaction frees the space", || match redis.ask("SET new value") {
-        Reply::Error(error) => Err(error),
-        _ => Ok(()),
-    });
+    eventually("compaction frees the space", || unless_full(redis.ask("SET new value")));
     node.stop();
+}
+
+/// Fails while the disk is full, which passes as compaction frees space. Any other error panics.
+fn unless_full(reply: Reply) -> Result<(), String> {
+    let Reply::Error(error) = reply else { return Ok(()) };
+    assert!(error.starts_with("OOM"), "{error}");
+    Err(error)
 }

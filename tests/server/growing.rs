@@ -236,10 +236,8 @@ impl Farm<'_> {
 
     /// Bytes that a node copied from others since its start.
     fn copied_by(&self, place: usize) -> u64 {
-        let status = eventually("a node says what it copied", || {
-            let text = self.peers[&place].command(&["status", "-o", "json"])?;
-            serde_json::from_str::<serde_json::Value>(&text).map_err(|error| error.to_string())
-        });
+        let text = self.peers[&place].command(&["status", "-o", "json"]).unwrap();
+        let status: serde_json::Value = serde_json::from_str(&text).unwrap();
         status["node_copied"].as_u64().unwrap()
     }
 

@@ -145,10 +145,16 @@ fn a_majority_that_was_gone_for_good_comes_back_with_what_only_it_had() {
     };
     eventually("n2 is heard", || match force(&cluster) {
         Err(why) if why.contains("still answer: n2;") => Ok(()),
-        other => Err(format!("{other:?}")),
+        Err(why) if why.contains("still answer: ") => Err(why),
+        other => panic!("{other:?}"),
     });
     cluster.kill(2);
-    eventually("it is forced", || force(&cluster));
+    // A member whose connections have closed counts as down before its last heartbeat is old.
+    eventually("n2 is no longer heard", || match force(&cluster) {
+        Err(why) if why.contains("still answer: n2;") => Err(why),
+        forced => Ok(forced),
+    })
+    .unwrap();
     cluster.wait_for(1, |status| status.members == 2 && status.moves.is_empty());
     put(&cluster.client(1), "meanwhile", "v", Level::All);
     // Data that all replicas drop is gone, so they must keep it for as long as these disks may

@@ -74,6 +74,11 @@ fn eventually<T>(what: &str, mut ask: impl FnMut() -> Result<T, String>) -> T {
     }
 }
 
+/// Waits until a node that was just started takes requests.
+fn wait_until_serving(node: &Node) {
+    eventually("the node serves", || node.is_serving().then_some(()).ok_or_else(String::new));
+}
+
 /// Starts a node once, for a test that expects an error.
 fn try_start(config: NodeConfig) -> Result<Node, StartError> {
     Node::start_with(config, node_options())
@@ -372,10 +377,10 @@ fn a_split_leaves_siblings_which_both_sides_see_once_it_heals() {
     assert_eq!(values(&get(&a, "cart", Level::One).unwrap()), ["tea"]);
     assert_eq!(values(&get(&c, "cart", Level::Quorum).unwrap()), ["milk"]);
     cluster.links.heal();
-    cluster.wait_until_whole();
+    (0..3).for_each(|node| cluster.wait_until_caught_up(node));
     for client in [&a, &b, &c] {
         let got = eventually("both values are seen", || {
-            let got = get(client, "cart", Level::All).map_err(|error| error.to_string())?;
+            let got = get(client, "cart", Level::All).unwrap();
             if got.values.len() == 2 { Ok(got) } else { Err(format!("{:?}", values(&got))) }
         });
         assert_eq!(values(&got), ["milk", "tea"]);

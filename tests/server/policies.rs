@@ -162,7 +162,7 @@ fn a_node_that_is_cut_off_serves_an_available_bucket_and_nothing_is_lost() {
         // A read at level one shows a node's own copy, and repairs no other.
         for client in &clients {
             eventually("every replica catches up", || {
-                let got = values(&get(client, name, Level::One).map_err(|it| it.to_string())?);
+                let got = values(&get(client, name, Level::One).unwrap());
                 if got == expected { Ok(()) } else { Err(format!("{name} has {got:?}")) }
             });
         }

@@ -35,7 +35,7 @@ use std::time::Duration;
 use ringdove::server::{Fronts, NodeConfig};
 use ringdove_protocol::wire::{Answer, Level, Question};
 
-use super::{Cluster, TIMEOUT, eventually, free_addr, get, key, put, values};
+use super::{Cluster, TIMEOUT, free_addr, get, key, put, values};
 use crate::start_node;
 use crate::tools::client_options;
 use crate::tools::output_of;
@@ -485,12 +485,8 @@ fn a_closed_front_says_so_in_the_language_of_the_caller() {
     assert!(refused.unwrap_err().to_string().contains("takes no clients of the native protocol"));
 
     let open = start(Fronts { native: false, ..Fronts::default() });
-    eventually("a node without native clients serves", || {
-        match Redis::to(open.addr()).ask("SET k v") {
-            Reply::Simple(_) => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    });
+    crate::wait_until_serving(&open);
+    assert_eq!(Redis::to(open.addr()).ask("SET k v").text(), "OK");
 }
 
 #[test]

@@ -114,12 +114,8 @@ fn when_one_disk_is_gone_too_the_doctor_names_the_command_that_goes_on() {
     let left = advice.split("--left ").nth(1).unwrap().split(' ').next().unwrap();
     let left: Vec<String> = left.split(',').map(str::to_owned).collect();
     assert_eq!(left.len(), 2, "{advice}");
-    eventually("it is forced", || {
-        match rt::block_on(cluster.client(0).ask(Question::Force { left: left.clone() })) {
-            Ok(Answer::Changed(changed)) => Ok(changed),
-            other => Err(format!("{other:?}")),
-        }
-    });
+    let forced = rt::block_on(cluster.client(0).ask(Question::Force { left }));
+    assert!(matches!(forced, Ok(Answer::Changed(_))), "{forced:?}");
     for node in 0..2 {
         cluster.wait_for(node, |status| status.members == 2 && status.health == "healthy");
     }

@@ -8,7 +8,7 @@ use ringdove::rt;
 use ringdove::server::{NodeConfig, StartError};
 use ringdove_protocol::wire::{Answer, FailureCode, Level, Question};
 
-use super::{Cluster, eventually, get, put, values};
+use super::{Cluster, get, put, values};
 use crate::start_node;
 use crate::try_start;
 
@@ -66,14 +66,11 @@ fn a_rolled_back_node_counts_for_no_quorum_before_it_has_caught_up() {
     cluster.wait_for(2, |status| status.waiting.is_empty() && status.members == 3);
     cluster.wait_until_whole();
     assert!(number_of(&cluster, 1, "n2") > before, "it has a number of its own");
+    (0..3).for_each(|node| cluster.wait_until_caught_up(node));
     // Now n2 has it, and counts for it without n0.
     cluster.kill(0);
     cluster.wait_for_up(1, 2);
-    let client = cluster.client(1);
-    eventually("a quorum has it", || {
-        let got = get(&client, "late", Level::Quorum).map_err(|error| error.to_string())?;
-        if values(&got) == ["milk"] { Ok(()) } else { Err(format!("{got:?}")) }
-    });
+    assert_eq!(values(&get(&cluster.client(1), "late", Level::Quorum).unwrap()), ["milk"]);
 }
 
 /// The restore-detection file is gone, as after a reboot. So only the other nodes can detect the

@@ -275,8 +275,8 @@ fn a_secret_is_turned_on_and_changed_node_by_node() {
     ends(&with_old);
     eventually("the old one is refused", || {
         match connect(cluster.addrs[1], &token(&old, Role::Read, "*")) {
-            Err(_) => Ok(()),
-            Ok(_) => Err("it is let in".to_owned()),
+            Err(error) if error.is_locked_out() => Ok(()),
+            other => Err(format!("it is let in: {:?}", other.unwrap().node())),
         }
     });
     cluster.wait_until_whole();
@@ -379,7 +379,10 @@ fn a_member_that_gets_another_secret_is_not_just_called_down() {
 
 /// A connection with a token of a secret that the node is about to read.
 fn let_in(at: SocketAddr, token: &Token) -> Client {
-    eventually("the token is taken", || connect(at, token).map_err(|why| why.to_string()))
+    eventually("the token is taken", || match connect(at, token) {
+        Err(error) if error.is_locked_out() => Err(error.to_string()),
+        connected => Ok(connected.unwrap()),
+    })
 }
 
 /// A proxy to a node that records the bytes that pass through it.

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, KeyWatch, Level, Version, Versioned};
+use ringdove::client::{Client, ClientError, KeyWatch, Level, Version, Versioned};
 use ringdove::rt::{self, block_on};
 
 use crate::http::Http;
@@ -11,18 +11,6 @@ use crate::tools::client_options;
 use crate::{Cluster, TIMEOUT, eventually, key};
 
 impl Cluster {
-    /// A cluster whose nodes all know that it has switched to the protocol with watches.
-    pub fn for_watches(shards: &[u16]) -> Self {
-        let cluster = Cluster::start(shards);
-        for client in (0..shards.len()).map(|node| cluster.client(node)) {
-            eventually("watches work", || {
-                let first = block_on(client.watch(&key("-")).stream().next());
-                first.expect("a stream has an item").map_err(|error| error.to_string())
-            });
-        }
-        cluster
-    }
-
     /// A client that prefers one node, and knows all others.
     pub fn client_of_all(&self, node: usize) -> Client {
         let mut endpoints = Vec::from_iter(self.addrs.iter().map(ToString::to_string));
@@ -53,7 +41,10 @@ pub fn write_despite_faults(client: &Client, name: &str, number: usize) {
     let (key, operation) = (key(name), rand::random());
     eventually("a put succeeds", || {
         let put = client.put(&key, number.to_string()).level(Level::Quorum).operation(operation);
-        block_on(put.strict().send()).map_err(|error| error.to_string())
+        match block_on(put.strict().send()) {
+            Err(error @ ClientError::Unknown(_)) => Err(error.to_string()),
+            ended => Ok(ended.unwrap()),
+        }
     });
 }
 
@@ -92,7 +83,7 @@ fn follow_to(watch: &mut KeyWatch, last: usize) {
 /// With four nodes, one of them forwards.
 #[test]
 fn every_node_reports_writes_deletes_and_expiry() {
-    let (cluster, name) = (Cluster::for_watches(&[1, 2, 1, 4]), key("k"));
+    let (cluster, name) = (Cluster::start(&[1, 2, 1, 4]), key("k"));
     let clients = Vec::from_iter((0..4).map(|node| cluster.client(node)));
     let mut watches = Vec::from_iter(clients.iter().map(|client| client.watch(&name).stream()));
     let mut all_show = |expected| {
@@ -115,7 +106,7 @@ fn every_node_reports_writes_deletes_and_expiry() {
 
 #[test]
 fn watchers_reach_the_final_state_while_nodes_die_and_join() {
-    let mut cluster = Cluster::for_watches(&[2, 1, 1]);
+    let mut cluster = Cluster::start(&[2, 1, 1]);
     let (writer, names) = (cluster.client_of_all(1), ["a", "b", "c", "d"]);
     let clients = Vec::from_iter((0..3).map(|node| cluster.client_of_all(node)));
     thread::scope(|scope| {
@@ -138,7 +129,7 @@ fn watchers_reach_the_final_state_while_nodes_die_and_join() {
 
 #[test]
 fn a_watcher_whose_node_is_cut_off_goes_on_elsewhere_or_is_told() {
-    let cluster = Cluster::for_watches(&[1, 1, 1]);
+    let cluster = Cluster::start(&[1, 1, 1]);
     let (free, bound) = (cluster.client_of_all(0), cluster.client(0));
     let mut free = free.watch(&key("k")).stream();
     let mut bound = bound.watch(&key("k")).timeout(Duration::from_secs(2)).stream();
@@ -158,7 +149,7 @@ fn a_watcher_whose_node_is_cut_off_goes_on_elsewhere_or_is_told() {
 
 #[test]
 fn many_idle_watchers_hold_up_no_request_and_end_with_their_streams() {
-    let cluster = Cluster::for_watches(&[2]);
+    let cluster = Cluster::start(&[2]);
     let (client, count) = (cluster.client(0), 600);
     let watch = |number| client.watch(&key(&format!("k{number}"))).after(Version::ABSENT).stream();
     let mut watches = Vec::from_iter((0..count).map(watch));
@@ -178,7 +169,7 @@ fn many_idle_watchers_hold_up_no_request_and_end_with_their_streams() {
 
 #[test]
 fn a_client_that_waits_for_a_lease_watches_it() {
-    let (cluster, hour) = (Cluster::for_watches(&[1]), Duration::from_secs(3600));
+    let (cluster, hour) = (Cluster::start(&[1]), Duration::from_secs(3600));
     let lease = cluster.client(0).lease(&key("job"));
     let first = block_on(lease.acquire(hour).hold()).unwrap().acquired().unwrap();
     thread::scope(|scope| {

@@ -326,9 +326,16 @@ mod tests {
     fn arguments_may_be_as_large_as_the_manual_states() {
         let accepts = |line: String| Cli::try_parse_from(line.split(' ')).is_ok();
         let with_writer = |len| accepts(format!("ringdove put k v --writer {}", "w".repeat(len)));
-        assert_eq!([64, 65].map(with_writer), [true, false]);
         let with_copies = |count| accepts(format!("ringdove start --copies {count}"));
-        assert_eq!([0, 1, 7, 8].map(with_copies), [false, true, true, false]);
+        let manual = include_str!("../../docs/limits.md");
+        let number_before = |words: &str| -> usize {
+            let (front, _) = manual.split_once(words).expect("limits.md states the limit");
+            front.rsplit(' ').next().and_then(|it| it.parse().ok()).expect("a number")
+        };
+        let longest = number_before(" on the command line |");
+        assert_eq!([longest, longest + 1].map(with_writer), [true, false]);
+        let most = number_before(" for a new cluster;");
+        assert_eq!([0, 1, most, most + 1].map(with_copies), [false, true, true, false]);
     }
 
     /// Flags that are meant for a single call. A variable that stays set would apply them to later

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mark_of_a_restore_has_the_documented_bytes_and_is_left_out_without_one() {
+    fn the_mark_of_a_restore_keeps_its_bytes_and_is_left_out_without_one() {
         let note = |restored| NodeNote {
             format: FORMAT,
             shards: 1,

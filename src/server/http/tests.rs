@@ -114,13 +114,20 @@ fn statuses(received: &str) -> Vec<&str> {
 #[test]
 fn the_default_timeouts_are_those_of_the_manual() {
     let timeouts = Timeouts::new(Default::default());
-    assert_eq!(timeouts.head, Duration::from_secs(60));
-    assert_eq!(timeouts.body, Duration::from_secs(120));
     let key = Key::new("b", b"k").expect("a key");
     let query = Query::of(Some("timeout=3s")).expect("a query");
     let put = writes::put(key, query, &hyper::HeaderMap::new()).expect("a write");
-    assert_eq!(timeouts.for_reply(&Request::Put(put)), Duration::from_secs(3 + 10));
-    assert_eq!(timeouts.for_reply(&Request::Question(Question::Status)), Duration::from_secs(120));
+    let grace = timeouts.for_reply(&Request::Put(put)) - Duration::from_secs(3);
+    let question = timeouts.for_reply(&Request::Question(Question::Status));
+    let manual = include_str!("../../docs/http.md");
+    for statement in [
+        format!("| {} s for the headers of a request", timeouts.head.as_secs()),
+        format!("; {} s for a body", timeouts.body.as_secs()),
+        format!("| {} s beyond the request's `timeout`", grace.as_secs()),
+        format!("or {} s for requests without that parameter", question.as_secs()),
+    ] {
+        assert!(manual.contains(&statement), "http.md does not say: {statement}");
+    }
 }
 
 #[test]

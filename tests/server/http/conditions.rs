@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 
 use serde_json::json;
 
-use super::{ABSENT, Answer, Http, JSON, ask, serial_cluster};
-use crate::eventually;
+use super::{ABSENT, Answer, Http, JSON, ask};
+use crate::{Cluster, eventually};
 
 const JSON_BODY: (&str, &str) = ("content-type", "application/json");
 
 #[test]
 fn a_write_is_done_only_if_its_condition_is_met() {
-    let cluster = serial_cluster(&[1]);
+    let cluster = Cluster::start(&[1]);
     let mut http = Http::to(cluster.addrs[0]);
     let mut send = |method: &str, headers: &[(&str, &str)], body: &str| {
         http.ask(&format!("{method} /v1/kv/b/k"), headers, body.as_bytes())
@@ -61,7 +61,7 @@ fn a_write_is_done_only_if_its_condition_is_met() {
 
 #[test]
 fn a_read_compares_its_entity_tag() {
-    let cluster = serial_cluster(&[1]);
+    let cluster = Cluster::start(&[1]);
     let mut http = Http::to(cluster.addrs[0]);
     http.ask("PUT /v1/kv/b/k", &[], b"v");
     let tag = http.ask("HEAD /v1/kv/b/k", &[], b"").etag().to_owned();
@@ -89,7 +89,7 @@ fn a_read_compares_its_entity_tag() {
 
 #[test]
 fn siblings_counters_and_collections_have_versions_too() {
-    let cluster = serial_cluster(&[1]);
+    let cluster = Cluster::start(&[1]);
     let mut http = Http::to(cluster.addrs[0]);
     let (increment, add) =
         (json!({"op": "increment", "by": 1}), json!({"op": "put", "members": [{"name": "a"}]}));
@@ -113,7 +113,7 @@ fn siblings_counters_and_collections_have_versions_too() {
 
 #[test]
 fn a_conditional_write_has_its_own_ttl_or_that_of_its_bucket() {
-    let cluster = serial_cluster(&[1]);
+    let cluster = Cluster::start(&[1]);
     let mut http = Http::to(cluster.addrs[0]);
     assert_eq!(http.ask("PUT /v1/policies/b", &[JSON_BODY], br#"{"ttl_ms":600000}"#).status, 200);
     let mut create = |key: &str, header| {
@@ -128,7 +128,7 @@ fn a_conditional_write_has_its_own_ttl_or_that_of_its_bucket() {
 
 #[test]
 fn a_retry_with_an_idempotency_key_finds_its_own_value() {
-    let cluster = serial_cluster(&[1, 1, 1]);
+    let cluster = Cluster::start(&[1, 1, 1]);
     let create = |node: usize, name: &str, body: &str| {
         let headers = [("if-none-match", "*"), ("idempotency-key", name)];
         ask(cluster.addrs[node], "PUT /v1/kv/b/k", &headers, body.as_bytes())
@@ -141,7 +141,7 @@ fn a_retry_with_an_idempotency_key_finds_its_own_value() {
 
 #[test]
 fn a_condition_that_cannot_be_honoured_is_refused() {
-    let cluster = serial_cluster(&[1]);
+    let cluster = Cluster::start(&[1]);
     let mut http = Http::to(cluster.addrs[0]);
     let written = http.ask("PUT /v1/kv/b/k", &[], b"old");
     let context = written.header("ringdove-context").unwrap();
@@ -204,7 +204,7 @@ fn append(addr: SocketAddr, item: &str) {
 fn racing_clients_lose_no_update_while_a_node_dies() {
     const CLIENTS: usize = 8;
     const ROUNDS: usize = 4;
-    let mut cluster = serial_cluster(&[1, 1, 1]);
+    let mut cluster = Cluster::start(&[1, 1, 1]);
     let (addrs, doomed) = (&cluster.addrs, cluster.nodes[2].take().unwrap());
     std::thread::scope(|scope| {
         for client in 0..CLIENTS {
@@ -222,7 +222,7 @@ fn racing_clients_lose_no_update_while_a_node_dies() {
 
 #[test]
 fn exactly_one_of_many_clients_creates_a_key() {
-    let cluster = serial_cluster(&[1, 2, 1]);
+    let cluster = Cluster::start(&[1, 2, 1]);
     for key in 0..5 {
         let path = format!("/v1/kv/b/{key}");
         let create = |client: usize| {
@@ -245,7 +245,7 @@ fn exactly_one_of_many_clients_creates_a_key() {
 
 #[test]
 fn without_a_majority_serial_requests_are_refused_also_in_an_available_bucket() {
-    let cluster = serial_cluster(&[1, 1, 1]);
+    let cluster = Cluster::start(&[1, 1, 1]);
     let mut http = Http::to(cluster.addrs[0]);
     assert_eq!(http.ask("PUT /v1/policies/b", &[JSON_BODY], br#"{"available":true}"#).status, 200);
     cluster.links.split(&[&cluster.addrs[..1], &cluster.addrs[1..]]);

@@ -6,9 +6,9 @@ use std::net::SocketAddr;
 use ringdove::server::{Limits, NodeConfig};
 use serde_json::{Value, json};
 
-use super::{Answer, Http, JSON, ask, await_waiting, serial_cluster};
-use crate::eventually;
+use super::{Answer, Http, JSON, ask, await_waiting};
 use crate::start_node;
+use crate::{Cluster, eventually};
 
 const EVENTS: (&str, &str) = ("accept", "text/event-stream");
 
@@ -100,7 +100,7 @@ fn write(addr: SocketAddr, prefix: &str, count: usize) -> BTreeSet<String> {
 
 #[test]
 fn pages_of_one_prefix_are_continued_at_any_node() {
-    let cluster = serial_cluster(&[1, 2, 1]);
+    let cluster = Cluster::start(&[1, 2, 1]);
     let mut page = ask(cluster.addrs[0], "GET /v1/changes/b?wait=1m", &[], b"").json();
     assert_eq!((&page["changes"], &page["reset"]), (&json!([]), &json!(false)));
     write(cluster.addrs[0], "other", 5);
@@ -120,7 +120,7 @@ fn pages_of_one_prefix_are_continued_at_any_node() {
 
 #[test]
 fn a_page_waits_for_a_change() {
-    let cluster = serial_cluster(&[1]);
+    let cluster = Cluster::start(&[1]);
     let mut http = Http::to(cluster.addrs[0]);
     let first = http.ask("GET /v1/changes", &[], b"").json();
     http.begin(
@@ -136,7 +136,7 @@ fn a_page_waits_for_a_change() {
 
 #[test]
 fn a_stream_is_continued_at_another_node_after_its_own_has_died() {
-    let mut cluster = serial_cluster(&[1, 1, 1]);
+    let mut cluster = Cluster::start(&[1, 1, 1]);
     let mut events = Events::open(cluster.addrs[2], "/v1/changes/b", &[]);
     assert_eq!(events.next().name, "ready");
     let before = write(cluster.addrs[0], "line\n\nid: ", 10);
@@ -153,7 +153,7 @@ fn a_stream_is_continued_at_another_node_after_its_own_has_died() {
 
 #[test]
 fn the_filter_for_conflicts_reports_only_those() {
-    let cluster = serial_cluster(&[1]);
+    let cluster = Cluster::start(&[1]);
     let mut events = Events::open(cluster.addrs[0], "/v1/changes?conflicts", &[]);
     assert_eq!(events.next().name, "ready");
     write(cluster.addrs[0], "k", 5);
@@ -165,7 +165,7 @@ fn the_filter_for_conflicts_reports_only_those() {
 
 #[test]
 fn a_client_that_reads_late_misses_nothing_and_holds_up_nobody() {
-    let mut cluster = serial_cluster(&[1]);
+    let mut cluster = Cluster::start(&[1]);
     let addr = cluster.addrs[0];
     let [mut late, _never] = [(); 2].map(|()| Events::open(addr, "/v1/changes/b", &[]));
     // In JSON these keys take six times their size, which is more than the sockets can buffer.
@@ -200,7 +200,7 @@ fn pages_of_a_backlog(addr: SocketAddr, prefix: &str, count: usize) -> Vec<usize
 
 #[test]
 fn a_stream_takes_up_to_256_changes_at_a_time() {
-    let cluster = serial_cluster(&[1]);
+    let cluster = Cluster::start(&[1]);
     let pages = pages_of_a_backlog(cluster.addrs[0], "k", 1_000);
     assert_eq!(pages.iter().max(), Some(&256), "{pages:?}");
 }
@@ -233,7 +233,7 @@ fn a_stream_takes_fewer_changes_at_a_time_beyond_a_quarter_of_the_request_bytes(
 
 #[test]
 fn an_idle_stream_gets_a_comment_with_its_cursor() {
-    let cluster = serial_cluster(&[1]);
+    let cluster = Cluster::start(&[1]);
     let mut events = Events::open(cluster.addrs[0], "/v1/changes/b", &[]);
     assert_eq!(events.next().name, "ready");
     assert!(events.block().starts_with(": keep-alive\nid: "));
@@ -241,7 +241,7 @@ fn an_idle_stream_gets_a_comment_with_its_cursor() {
 
 #[test]
 fn a_wrong_request_for_the_feed_gets_its_status_before_any_event() {
-    let [cluster, other] = [(); 2].map(|()| serial_cluster(&[1]));
+    let [cluster, other] = [(); 2].map(|()| Cluster::start(&[1]));
     let addr = cluster.addrs[0];
     let foreign = ask(other.addrs[0], "GET /v1/changes", &[], b"").json();
     for (target, header, problem) in [
@@ -267,7 +267,7 @@ fn a_wrong_request_for_the_feed_gets_its_status_before_any_event() {
 
 #[test]
 fn a_stream_ends_at_a_node_that_is_cut_off_and_goes_on_at_another() {
-    let cluster = serial_cluster(&[1, 1, 1]);
+    let cluster = Cluster::start(&[1, 1, 1]);
     let mut events = Events::open(cluster.addrs[0], "/v1/changes/b", &[]);
     assert_eq!(events.next().name, "ready");
     cluster.cut_off_first();

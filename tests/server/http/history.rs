@@ -6,25 +6,23 @@ use ringdove::client::{RevertOutcome, WriteKind};
 use ringdove::rt;
 use serde_json::json;
 
-use super::{Answer, ask};
+use super::ask;
 use crate::{Cluster, eventually, key};
 
 const JSON_BODY: (&str, &str) = ("content-type", "application/json");
 
 fn cluster_with_history() -> Cluster {
     let cluster = Cluster::start(&[1, 2, 1, 2]);
-    let wait_for = |line: &str, body: &[u8]| {
-        eventually(line, || match ask(cluster.addrs[0], line, &[JSON_BODY], body) {
-            Answer { status: 200, .. } => Ok(()),
-            other => Err(other.text()),
-        });
-    };
     assert_eq!(
         ask(cluster.addrs[0], "GET /v1/history/default/k", &[], b"").json()["error"]["code"],
         "no_history"
     );
-    wait_for("PUT /v1/policies/*", br#"{"history_ms":3600000}"#);
-    wait_for("GET /v1/snapshot/default/k?at=now", b"");
+    let policy = br#"{"history_ms":3600000}"#;
+    assert_eq!(ask(cluster.addrs[0], "PUT /v1/policies/*", &[JSON_BODY], policy).status, 200);
+    eventually("the history is ready", || {
+        let answer = ask(cluster.addrs[0], "GET /v1/snapshot/default/k?at=now", &[], b"");
+        answer.unless(&["409 no_history", "503 history_not_ready", "409 outside_history"])
+    });
     cluster
 }
 

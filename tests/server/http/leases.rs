@@ -2,8 +2,8 @@
 
 use std::sync::Mutex;
 
-use super::{Answer, Http, ask, serial_cluster};
-use crate::eventually;
+use super::{Answer, Http, ask};
+use crate::{Cluster, eventually};
 
 const HOUR: (&str, &str) = ("ringdove-ttl", "1h");
 
@@ -17,7 +17,7 @@ fn number(answer: &Answer) -> u64 {
 
 #[test]
 fn a_lease_is_acquired_renewed_inspected_and_released() {
-    let cluster = serial_cluster(&[1]);
+    let cluster = Cluster::start(&[1]);
     let mut http = Http::to(cluster.addrs[0]);
     let mut send = |method: &str, headers: &[(&str, &str)]| {
         http.ask(&format!("{method} /v1/lease/b/job"), headers, b"")
@@ -40,10 +40,8 @@ fn a_lease_is_acquired_renewed_inspected_and_released() {
     assert_eq!(send("PUT", &[fence(&held), HOUR]).problem(), "412 lease_lost");
 
     let brief = send("POST", &[("ringdove-ttl", "1ms")]);
-    let next = eventually("the lease expires", || match send("POST", &[HOUR]) {
-        next if next.status == 200 => Ok(next),
-        refused => Err(refused.text()),
-    });
+    let next =
+        eventually("the lease expires", || send("POST", &[HOUR]).unless(&["409 lease_held"]));
     assert!(number(&held) < number(&next));
     // So short a lease can end before it is committed, and the outcome is then unknown.
     if brief.status != 504 {
@@ -55,7 +53,7 @@ fn a_lease_is_acquired_renewed_inspected_and_released() {
 
 #[test]
 fn a_wrong_request_for_a_lease_is_refused() {
-    let cluster = serial_cluster(&[1]);
+    let cluster = Cluster::start(&[1]);
     let mut http = Http::to(cluster.addrs[0]);
     let seven = ("ringdove-fence", "7");
     for (line, headers, body) in [
@@ -82,7 +80,7 @@ fn a_wrong_request_for_a_lease_is_refused() {
 
 #[test]
 fn clients_hold_a_lease_one_after_the_other_while_a_node_dies() {
-    let mut cluster = serial_cluster(&[1, 1, 1]);
+    let mut cluster = Cluster::start(&[1, 1, 1]);
     let (addrs, doomed) = (&cluster.addrs, cluster.nodes[2].take().unwrap());
     // Each holder records its number when it begins and when it ends.
     let record = Mutex::new(Vec::new());
@@ -90,7 +88,11 @@ fn clients_hold_a_lease_one_after_the_other_while_a_node_dies() {
         let until = |method: &str, headers: &[(&str, &str)], statuses: &[u16]| {
             eventually(method, || {
                 let answer = ask(addrs[node], &format!("{method} /v1/lease/b/k"), headers, b"");
-                if statuses.contains(&answer.status) { Ok(answer) } else { Err(answer.text()) }
+                if statuses.contains(&answer.status) {
+                    return Ok(answer);
+                }
+                // Another client has the lease, or the request has met the node that dies.
+                answer.unless(&["409 lease_held", "503 not_decided", "504 outcome_unknown"])
             })
         };
         let held = until("POST", &[HOUR, ("idempotency-key", name)], &[200]);

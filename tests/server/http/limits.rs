@@ -5,7 +5,7 @@ use ringdove_protocol::wire::Level;
 
 use super::{Http, ask};
 use crate::start_node;
-use crate::{Cluster, eventually, free_addr, get};
+use crate::{Cluster, free_addr, get};
 
 #[test]
 fn web_pages_of_other_sites_cannot_write() {
@@ -106,7 +106,7 @@ fn a_request_at_each_limit_is_served_and_one_just_above_it_is_not() {
 }
 
 #[test]
-fn names_times_and_changes_may_be_as_large_as_stated() {
+fn names_times_and_changes_may_reach_their_limits() {
     let cluster = Cluster::start(&[1]);
     let status = |line: &str, headers: &[(&str, &str)], body: &[u8]| {
         ask(cluster.addrs[0], line, headers, body).status
@@ -151,10 +151,7 @@ fn one_body_may_take_all_request_bytes() {
     };
     let addr = config.listen;
     let node = start_node(config);
-    eventually("the node serves", || match ask(addr, "PUT /v1/kv/b/k", &[], b"v") {
-        answer if answer.status == 200 => Ok(()),
-        answer => Err(answer.text()),
-    });
+    crate::wait_until_serving(&node);
     // The shard has the same limit, and counts the key as well.
     let value = vec![b'v'; LIMIT - 100];
     assert_eq!(ask(addr, "PUT /v1/kv/b/k", &[], &value).status, 200);

@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::{Cluster, TIMEOUT, eventually};
+use super::TIMEOUT;
 
 /// An HTTP response.
 #[derive(Debug)]
@@ -156,21 +156,20 @@ impl Http {
     }
 }
 
+impl Answer {
+    /// For `eventually`: a success, unless it is one of these problems. Any other problem panics.
+    fn unless(self, pending: &[&str]) -> Result<Self, String> {
+        if self.status == 200 {
+            return Ok(self);
+        }
+        assert!(pending.contains(&&*self.problem()), "{self:?}");
+        Err(self.text())
+    }
+}
+
 /// One request on a connection of its own.
 fn ask(addr: SocketAddr, line: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
     Http::to(addr).ask(line, headers, body)
-}
-
-/// A cluster in which every node serves serial operations.
-fn serial_cluster(shards: &[u16]) -> Cluster {
-    let cluster = Cluster::start(shards);
-    for addr in &cluster.addrs {
-        eventually("serial reads work", || match ask(*addr, "GET /v1/lease/b/-", &[], b"") {
-            answer if answer.status == 404 => Ok(()),
-            answer => Err(answer.text()),
-        });
-    }
-    cluster
 }
 
 /// Waits until a node has this many long polls and streams.

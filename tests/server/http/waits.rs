@@ -7,10 +7,10 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::feed::Events;
-use super::{ABSENT, Answer, Http, JSON, ask, await_waiting, serial_cluster};
-use crate::eventually;
+use super::{ABSENT, Answer, Http, JSON, ask, await_waiting};
 use crate::tools::environment;
 use crate::tools::ringdove_command;
+use crate::{Cluster, eventually};
 
 /// Sends a long poll for the change after an answer, and does not read the response.
 fn poll_after(addr: SocketAddr, key: &str, last: &Answer) -> Http {
@@ -24,7 +24,7 @@ fn poll_after(addr: SocketAddr, key: &str, last: &Answer) -> Http {
 
 #[test]
 fn a_long_poll_at_any_node_is_answered_by_each_kind_of_change() {
-    let cluster = serial_cluster(&[1, 2, 1]);
+    let cluster = Cluster::start(&[1, 2, 1]);
     let mut last = ask(cluster.addrs[0], "GET /v1/kv/b/k?wait=1m", &[], b"");
     assert_eq!((last.status, last.etag()), (404, ABSENT), "without a tag it is answered at once");
     let json_body = ("content-type", "application/json");
@@ -52,7 +52,7 @@ fn a_long_poll_at_any_node_is_answered_by_each_kind_of_change() {
 
 #[test]
 fn an_unchanged_key_gives_304_and_a_missed_change_is_told_at_once() {
-    let cluster = serial_cluster(&[1]);
+    let cluster = Cluster::start(&[1]);
     let mut http = Http::to(cluster.addrs[0]);
     let absent = http.ask("GET /v1/kv/b/k?wait=20ms", &[("if-none-match", ABSENT)], b"");
     assert_eq!((absent.status, absent.etag()), (304, ABSENT));
@@ -80,14 +80,13 @@ fn an_unchanged_key_gives_304_and_a_missed_change_is_told_at_once() {
 
 #[test]
 fn many_watchers_reach_the_final_value_while_a_node_dies() {
-    let mut cluster = serial_cluster(&[1, 1, 1]);
+    let mut cluster = Cluster::start(&[1, 1, 1]);
     let (addrs, doomed) = (&cluster.addrs, cluster.nodes[2].take().unwrap());
     let write = |number: u32| {
+        // A write that the dying node coordinates has an unknown outcome.
         eventually("a write succeeds", || {
-            match ask(addrs[0], "PUT /v1/kv/b/k", &[], number.to_string().as_bytes()) {
-                answer if answer.status == 200 => Ok(()),
-                answer => Err(answer.text()),
-            }
+            let answer = ask(addrs[0], "PUT /v1/kv/b/k", &[], number.to_string().as_bytes());
+            answer.unless(&["504 outcome_unknown"])
         });
     };
     let follow = |first: usize| {
@@ -120,7 +119,7 @@ fn many_watchers_reach_the_final_value_while_a_node_dies() {
 
 #[test]
 fn a_client_that_half_closes_gets_the_current_state() {
-    let cluster = serial_cluster(&[1]);
+    let cluster = Cluster::start(&[1]);
     let addr = cluster.addrs[0];
     let absent = ask(addr, "GET /v1/kv/b/k", &[], b"");
     for status in [304, 200] {
@@ -134,7 +133,7 @@ fn a_client_that_half_closes_gets_the_current_state() {
 
 #[test]
 fn a_stopping_node_ends_its_waits() {
-    let mut cluster = serial_cluster(&[1]);
+    let mut cluster = Cluster::start(&[1]);
     let addr = cluster.addrs[0];
     let mut poll = poll_after(addr, "k", &ask(addr, "GET /v1/kv/b/k", &[], b""));
     let mut events = Events::open(addr, "/v1/changes/b", &[]);
@@ -171,12 +170,9 @@ fn waits_leave_room_for_other_clients_and_abandoned_ones_free_theirs() {
     command.env("RINGDOVE_PAGES", directory.path()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut node = Process(command.spawn().unwrap());
     let mut lines = BufReader::new(node.0.stdout.as_mut().unwrap()).lines();
-    assert!(lines.any(|line| line.unwrap().contains("listening on")));
-    let absent =
-        eventually("the node serves", || match ask(addr, "GET /v1/kv/b/k?wait=1s", &[], b"") {
-            answer if answer.status == 404 => Ok(answer),
-            answer => Err(answer.text()),
-        });
+    assert!(lines.any(|line| line.unwrap().contains("serving cluster")));
+    let absent = ask(addr, "GET /v1/kv/b/k?wait=1s", &[], b"");
+    assert_eq!(absent.status, 404, "{absent:?}");
 
     let poll = poll_after(addr, "k", &absent);
     await_waiting(addr, 1);

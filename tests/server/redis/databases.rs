@@ -17,10 +17,7 @@ fn every_connection_of_every_node_follows_a_database_and_back() {
     bucket(&cluster, "map 0 serial:apps");
     assert_eq!(open.ask("GET k"), Reply::Null);
     assert_eq!(named.ask("GET k"), Reply::bulk("old"));
-    eventually("the serial bucket takes writes", || match open.ask("LPUSH jobs a") {
-        Reply::Number(_) => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
+    assert_eq!(open.ask("LPUSH jobs a"), Reply::Number(1));
     assert!(open.ask("INFO keyspace").text().contains("db0:keys=1\r\n"));
     for (command, bucket) in
         [("SELECT 1", "db1"), ("SELECT 0", "serial:apps"), ("RESET", "serial:apps")]

@@ -184,13 +184,8 @@ struct Comparison {
 }
 
 impl Comparison {
-    /// Waits until the node runs scripts.
     fn on(cluster: &Cluster) -> Self {
-        let mut redis = Redis::to(cluster.addrs[0]);
-        eventually("scripts run", || match redis.ask(&format!("{CALL} probe EXISTS probe")) {
-            Reply::Number(0) => Ok(()),
-            other => Err(format!("{other:?}")),
-        });
+        let redis = Redis::to(cluster.addrs[0]);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         Comparison { redis, start_ms: (now.as_secs() as i64 - 60) * 1000, keys_used: 0 }
     }

@@ -14,7 +14,7 @@ fn acquire(redis: &mut Redis, arguments: &str) -> Option<i64> {
 
 #[test]
 fn only_the_fencing_number_renews_and_releases_a_lease() {
-    let cluster = Cluster::for_watches(&[1, 2, 1, 1]);
+    let cluster = Cluster::start(&[1, 2, 1, 1]);
     let [mut ann, mut bob] = [0, 3].map(|node| Redis::to(cluster.addrs[node]));
     assert_eq!(ann.ask("RD.LEASE INSPECT job"), Reply::Null);
     let fence = acquire(&mut ann, "job 3600000 ann").unwrap();
@@ -40,7 +40,7 @@ fn only_the_fencing_number_renews_and_releases_a_lease() {
 
 #[test]
 fn one_of_many_clients_gets_a_lease_and_none_without_a_majority() {
-    let cluster = Cluster::for_watches(&[1, 2, 1]);
+    let cluster = Cluster::start(&[1, 2, 1]);
     let fences = race(&cluster, |_, mut redis| acquire(&mut redis, "job 3600000"));
     assert_eq!(fences.iter().flatten().count(), 1, "{fences:?}");
     cluster.cut_off_first();
@@ -50,7 +50,7 @@ fn one_of_many_clients_gets_a_lease_and_none_without_a_majority() {
 
 #[test]
 fn wrong_commands_on_leases_are_refused() {
-    let cluster = Cluster::for_watches(&[1]);
+    let cluster = Cluster::start(&[1]);
     let mut redis = Redis::to(cluster.addrs[0]);
     redis.pipeline(&["SET plain value", "HSET hash a b"]);
     for (command, expected) in [

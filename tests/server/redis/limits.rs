@@ -1,4 +1,4 @@
-//! The limits of the manual: work at a limit is done, and work just above it is refused.
+//! The limits of the Redis front: work at a limit is done, and work just above it is refused.
 
 use std::ops::Range;
 
@@ -43,7 +43,7 @@ fn transaction(redis: &mut Redis, commands: &[impl AsRef<str>]) -> Reply {
 }
 
 #[test]
-fn names_may_be_as_long_as_stated() {
+fn names_may_reach_their_limits() {
     let (cluster, _) = node();
     for (form, limit) in [
         ("SET # v", 4_096),
@@ -62,7 +62,7 @@ fn names_may_be_as_long_as_stated() {
 }
 
 #[test]
-fn numbers_may_be_as_large_as_stated() {
+fn numbers_may_reach_their_limits() {
     let (_cluster, mut redis) = node();
     redis.ask("SET n 1");
     assert_limit(i64::MAX as usize - 1, |by| redis.ask(&format!("INCRBY n {by}")));
@@ -92,7 +92,7 @@ fn a_serial_operation_may_write_4_mib_and_a_transaction_8_mib() {
 }
 
 #[test]
-fn a_watched_collection_may_have_as_many_members_as_stated() {
+fn a_watched_collection_may_reach_its_limit_of_members() {
     let (_cluster, mut redis) = node();
     redis.ask(&format!("SADD s{}", numbered("m#", 0..MEMBERS_MAX)));
     // The TTL is stored beside the members, and is none of them.
@@ -107,7 +107,7 @@ fn a_watched_collection_may_have_as_many_members_as_stated() {
 }
 
 #[test]
-fn a_connection_may_have_as_many_subscriptions_as_stated() {
+fn a_connection_may_reach_its_limit_of_subscriptions() {
     let (cluster, _) = node();
     for (command, limit) in [("SUBSCRIBE", 65_536), ("PSUBSCRIBE", 256)] {
         let mut redis = Redis::to(cluster.addrs[0]);
@@ -146,7 +146,7 @@ fn a_transaction_counts_the_members_that_it_really_writes_or_removes() {
 }
 
 #[test]
-fn serial_operations_may_visit_and_return_as_many_members_as_stated() {
+fn serial_operations_may_visit_and_return_members_up_to_their_limits() {
     let (_cluster, mut redis) = node();
     redis.ask(&format!("SADD s{}", numbered("m#", 0..4_097)));
     assert_limit(4_096, |count| redis.ask(&format!("SPOP s {count}")));

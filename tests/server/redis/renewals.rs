@@ -10,7 +10,7 @@ use ringdove_protocol::wire::Level;
 
 use super::{Redis, Reply};
 use crate::tools::node_options;
-use crate::{Cluster, eventually, free_addr, get, values};
+use crate::{Cluster, free_addr, get, values};
 
 /// Runs a command while a client at each of these nodes keeps renewing a key, and until each has
 /// renewed it once more.
@@ -96,7 +96,7 @@ fn before_the_switch_rewriting_does_not_multiply_a_value() {
     options.hold_protocol = true;
     let config = NodeConfig { listen: free_addr(), pages, ..NodeConfig::new(data) };
     let node = Node::start_with(config, options).unwrap();
-    eventually("the node serves", || node.is_serving().then_some(()).ok_or_else(String::new));
+    crate::wait_until_serving(&node);
     let mut redis = Redis::to(node.addr());
     let dots = |redis: &mut Redis| {
         let got = redis.ask("RD.GET session");

@@ -29,14 +29,8 @@ fn bulks(words: &str) -> Reply {
     Reply::Array(words.split(' ').map(Reply::bulk).collect())
 }
 
-/// Waits until the cluster takes serial operations through a node.
 fn client(cluster: &Cluster, node: usize) -> Redis {
-    let mut redis = Redis::to(cluster.addrs[node]);
-    eventually("scripts run", || match redis.eval("return 1", "probe") {
-        Reply::Number(1) => Ok(()),
-        other => Err(format!("{other:?}")),
-    });
-    redis
+    Redis::to(cluster.addrs[node])
 }
 
 #[test]
@@ -186,11 +180,8 @@ fn in_a_split_only_the_majority_runs_scripts() {
     assert_error(alone.run(&read), "NOREPLICAS");
     assert_eq!(other.eval(ADD, "n"), Reply::Number(2));
     cluster.links.heal();
-    let seen = eventually("the node has a majority again", || match alone.run(&read) {
-        Reply::Error(line) => Err(line),
-        reply => Ok(reply),
-    });
-    assert_eq!(seen, Reply::bulk("2"));
+    cluster.wait_until_caught_up(0);
+    assert_eq!(alone.run(&read), Reply::bulk("2"));
 }
 
 impl Redis {

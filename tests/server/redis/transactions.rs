@@ -6,7 +6,7 @@ use ringdove::rt;
 
 use super::serial::{assert_begins, ok, race};
 use super::{Redis, Reply};
-use crate::{Cluster, eventually};
+use crate::Cluster;
 
 /// A serial and a tagged bucket.
 const DATABASES: [u16; 2] = [256, 512];
@@ -123,13 +123,12 @@ fn a_minority_refuses_reads_and_writes_and_a_majority_serves_them() {
     }
     // This node has missed the writes.
     cluster.start_node(2);
+    for node in [0, 2] {
+        cluster.wait_for(node, |status| status.members_up == 2 && status.missing == ["n1"]);
+    }
     for database in DATABASES {
         let mut redis = in_database(cluster.addrs[2], database);
-        let read = eventually("a majority is back", || match redis.ask("MGET ann bob") {
-            Reply::Error(why) => Err(why),
-            read => Ok(read),
-        });
-        assert_eq!(texts(&read), ["1", "2"]);
+        assert_eq!(texts(&redis.ask("MGET ann bob")), ["1", "2"]);
     }
 }
 

@@ -98,7 +98,7 @@ fn pipelines_through_every_node_lose_and_double_nothing_while_a_node_joins() {
 }
 
 #[test]
-fn both_sides_of_a_split_merge_as_the_manual_says() {
+fn the_counters_and_collections_of_both_sides_of_a_split_merge() {
     let cluster = Cluster::start(&[1, 2, 1]);
     cluster.set_policy("default", |policy| policy.available = true);
     let [mut alone, mut others] = [0, 1].map(|node| Redis::to(cluster.addrs[node]));

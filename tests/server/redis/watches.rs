@@ -13,7 +13,7 @@ fn watch_after(redis: &mut Redis, last: &Reply) {
 
 #[test]
 fn any_node_answers_with_the_next_state() {
-    let cluster = Cluster::for_watches(&[1, 2, 1]);
+    let cluster = Cluster::start(&[1, 2, 1]);
     let mut writer = Redis::to(cluster.addrs[0]);
     let mut last = writer.ask("RD.WATCH k");
     assert_eq!(last.field("type").text(), "none");
@@ -42,7 +42,7 @@ fn any_node_answers_with_the_next_state() {
 
 #[test]
 fn a_wait_ends_when_its_client_leaves() {
-    let cluster = Cluster::for_watches(&[2]);
+    let cluster = Cluster::start(&[2]);
     let mut clients = [(); 2].map(|()| Redis::to(cluster.addrs[0]));
     let absent = clients[0].ask("RD.WATCH k");
     clients.iter_mut().for_each(|redis| watch_after(redis, &absent));
@@ -56,7 +56,7 @@ fn a_wait_ends_when_its_client_leaves() {
 
 #[test]
 fn wrong_watches_are_refused() {
-    let cluster = Cluster::for_watches(&[1]);
+    let cluster = Cluster::start(&[1]);
     let mut redis = Redis::to(cluster.addrs[0]);
     for (command, expected) in [
         ("RD.WATCH k AFTER 7", "16 hexadecimal digits"),
