@@ -7,43 +7,28 @@ the section "Large collections" of src/docs/performance.md. It checks the replie
 """
 
 import multiprocessing
-import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable
 from multiprocessing.connection import Connection
+from pathlib import Path
 from typing import Any
 
 import redis
+from launcher import LOOPBACK, local_cluster
 
-PORTS = (7431, 7432, 7433)
 MEMBERS_PER_COMMAND = 2000
 # Work in the background, such as trimming the delete log, goes on after a command's reply.
 SECONDS_AFTER = 3
 
 
-def connect() -> Any:
-    return redis.Redis("127.0.0.1", PORTS[0], socket_timeout=300, protocol=2)
+def connect(port: int) -> Any:
+    return redis.Redis(LOOPBACK, port, socket_timeout=300, protocol=2)
 
 
-@contextmanager
-def cluster(binary: str) -> Iterator[None]:
-    seeds = ",".join(f"127.0.0.1:{port}" for port in PORTS)
-    with tempfile.TemporaryDirectory() as home, ExitStack() as nodes:
-        for port in PORTS:
-            command = [binary, "start", "--listen", f"127.0.0.1:{port}", "--seeds", seeds, "--shards", "1"]
-            command += ["--data", f"{home}/{port}", "--pages", home]
-            node = nodes.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-            nodes.callback(node.kill)
-        subprocess.run([binary, "--endpoint", seeds, "status", "--wait", "1m"], stdout=subprocess.DEVNULL, check=True)
-        yield
-
-
-def read_other_key(parent: Connection) -> None:
+def read_other_key(port: int, parent: Connection) -> None:
     """Reads about once a millisecond until the parent asks for the latencies."""
-    store, latencies = connect(), []
+    store, latencies = connect(port), []
     store.ping()
     parent.send(None)
     while not parent.poll(0.001):
@@ -53,10 +38,10 @@ def read_other_key(parent: Connection) -> None:
     parent.send(sorted(latencies))
 
 
-def measure(name: str, run: Callable[[], int], expected: int) -> None:
+def measure(port: int, name: str, run: Callable[[], int], expected: int) -> None:
     # A thread would also wait for this process to parse a long reply.
     ours, theirs = multiprocessing.Pipe()
-    reader = multiprocessing.Process(target=read_other_key, args=(theirs,), daemon=True)
+    reader = multiprocessing.Process(target=read_other_key, args=(port, theirs), daemon=True)
     reader.start()
     ours.recv()
     began = time.perf_counter()
@@ -72,24 +57,25 @@ def measure(name: str, run: Callable[[], int], expected: int) -> None:
     print(f"| {name} | {took:.1f} s | {p99 * 1000:.0f} ms | {longest * 1000:.0f} ms |", flush=True)
 
 
-def main(binary: str, members: int) -> None:
+def main(binary: Path, members: int) -> None:
     def fill(add: Any, key: str) -> int:
         parts = (range(members)[at : at + MEMBERS_PER_COMMAND] for at in range(0, members, MEMBERS_PER_COMMAND))
         return sum(add(key, mapping={f"member:{number}": number for number in part}) for part in parts)
 
-    with cluster(binary):
-        store = connect()
+    with local_cluster(binary, 3, ["--shards", "1"]) as nodes:
+        port = nodes[0].port
+        store = connect(port)
         store.set("other", "value")
-        measure("`HSET`, 2,000 fields at a time", lambda: fill(store.hset, "hash"), members)
-        measure("`HGETALL`", lambda: len(store.hgetall("hash")), members)
-        measure("`DEL` of the hash", lambda: store.delete("hash"), 1)
-        measure("`ZADD`, 2,000 members at a time", lambda: fill(store.zadd, "sorted"), members)
-        measure("the first `ZRANGE`, which builds the order", lambda: len(store.zrange("sorted", 0, 9)), 10)
-        measure("`ZRANGE 0 -1`", lambda: len(store.zrange("sorted", 0, -1)), members)
-        measure("`DEL` of the sorted set", lambda: store.delete("sorted"), 1)
+        measure(port, "`HSET`, 2,000 fields at a time", lambda: fill(store.hset, "hash"), members)
+        measure(port, "`HGETALL`", lambda: len(store.hgetall("hash")), members)
+        measure(port, "`DEL` of the hash", lambda: store.delete("hash"), 1)
+        measure(port, "`ZADD`, 2,000 members at a time", lambda: fill(store.zadd, "sorted"), members)
+        measure(port, "the first `ZRANGE`, which builds the order", lambda: len(store.zrange("sorted", 0, 9)), 10)
+        measure(port, "`ZRANGE 0 -1`", lambda: len(store.zrange("sorted", 0, -1)), members)
+        measure(port, "`DEL` of the sorted set", lambda: store.delete("sorted"), 1)
 
 
 if __name__ == "__main__":
     if len(sys.argv) not in (2, 3):
         sys.exit(__doc__)
-    main(sys.argv[1], int(sys.argv[2]) if len(sys.argv) == 3 else 1_000_000)
+    main(Path(sys.argv[1]), int(sys.argv[2]) if len(sys.argv) == 3 else 1_000_000)

@@ -9,34 +9,15 @@ seconds has two such rounds. It checks the replies, but no time.
 
 import asyncio
 import resource
-import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-PORTS = (7441, 7442, 7443)
+from launcher import Node, local_cluster
+
 CHANGES = 300
 ABSENT = "0" * 16
-
-
-@contextmanager
-def cluster(binary: str) -> Iterator[list[int]]:
-    """Runs the nodes, and yields their process IDs."""
-    seeds = ",".join(f"127.0.0.1:{port}" for port in PORTS)
-    with tempfile.TemporaryDirectory() as home, ExitStack() as nodes:
-        pids = []
-        for port in PORTS:
-            command = [binary, "start", "--listen", f"127.0.0.1:{port}", "--seeds", seeds, "--shards", "1"]
-            command += ["--data", f"{home}/{port}", "--pages", home]
-            node = nodes.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-            nodes.callback(node.kill)
-            pids.append(node.pid)
-        subprocess.run([binary, "--endpoint", seeds, "status", "--wait", "1m"], stdout=subprocess.DEVNULL, check=True)
-        yield pids
 
 
 class Connection:
@@ -63,19 +44,15 @@ class Connection:
         return [await self.reply() for _ in range(int(rest))]
 
 
-async def connect(node: int) -> Connection:
-    return Connection(await asyncio.open_connection("127.0.0.1", PORTS[node % len(PORTS)]))
+async def connect(node: Node) -> Connection:
+    return Connection(await asyncio.open_connection(node.host, node.port))
 
 
-async def load(pids: list[int], seconds: int) -> list[float]:
+async def load(nodes: list[Node], seconds: int) -> list[float]:
     """The share of a core that each node takes during this time, in per cent."""
-
-    def nanoseconds(pid: int) -> int:
-        return sum(int(path.read_text().split()[0]) for path in Path(f"/proc/{pid}/task").glob("*/schedstat"))
-
-    before = [nanoseconds(pid) for pid in pids]
+    before = [node.cpu_seconds() for node in nodes]
     await asyncio.sleep(seconds)
-    return [(nanoseconds(pid) - began) / seconds / 1e7 for pid, began in zip(pids, before, strict=True)]
+    return [(node.cpu_seconds() - began) / seconds * 100 for node, began in zip(nodes, before, strict=True)]
 
 
 async def watch_idle_key(connection: Connection, number: int) -> None:
@@ -84,9 +61,9 @@ async def watch_idle_key(connection: Connection, number: int) -> None:
             raise RuntimeError("a key that nobody writes has changed")
 
 
-async def latencies() -> list[tuple[float, float]]:
+async def latencies(nodes: list[Node]) -> list[tuple[float, float]]:
     """The times from sending a write to its reply, and to that of a watcher at another node."""
-    writer, watcher, version, times = await connect(0), await connect(1), ABSENT, []
+    writer, watcher, version, times = await connect(nodes[0]), await connect(nodes[1]), ABSENT, []
 
     async def timed(connection: Connection, command: str) -> tuple[Any, float]:
         return await connection.ask(command), time.perf_counter()
@@ -109,18 +86,18 @@ def row(name: str, cells: list[str]) -> None:
     print(f"| {name} | {' | '.join(cells)} |", flush=True)
 
 
-async def main(pids: list[int], watchers: int, seconds: int) -> None:
-    row("share of a core", [f"node {number + 1}" for number in range(len(pids))] + ["all"])
-    shares = await load(pids, max(seconds // 4, 1))
+async def main(nodes: list[Node], watchers: int, seconds: int) -> None:
+    row("share of a core", [f"node {number + 1}" for number in range(len(nodes))] + ["all"])
+    shares = await load(nodes, max(seconds // 4, 1))
     row("no watchers", [f"{share:.2f} %" for share in [*shares, sum(shares)]])
-    tasks = [asyncio.create_task(watch_idle_key(await connect(number), number)) for number in range(watchers)]
+    tasks = [asyncio.create_task(watch_idle_key(await connect(nodes[number % len(nodes)]), number)) for number in range(watchers)]
     await asyncio.sleep(5)
-    shares = await load(pids, seconds)
+    shares = await load(nodes, seconds)
     row(f"{watchers:,} idle watchers", [f"{share:.2f} %" for share in [*shares, sum(shares)]])
 
     print()
     row("from sending a write", ["median", "99th percentile", "longest"])
-    times = await latencies()
+    times = await latencies(nodes)
     for at, name in enumerate(("to its reply", "to a watcher at another node")):
         ordered = sorted(pair[at] for pair in times)
         row(name, [f"{ordered[place] * 1000:.1f} ms" for place in (CHANGES // 2, CHANGES * 99 // 100, -1)])
@@ -137,5 +114,5 @@ if __name__ == "__main__":
     resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
     given = [int(argument) for argument in sys.argv[2:]]
     count, duration = given + [10_000, 120][len(given) :]
-    with cluster(sys.argv[1]) as nodes:
-        asyncio.run(main(nodes, count, duration))
+    with local_cluster(Path(sys.argv[1]), 3, ["--shards", "1"]) as cluster:
+        asyncio.run(main(cluster, count, duration))

@@ -9,12 +9,11 @@ churn     overwrites 2 GB in 5,000 further keys, so that compaction runs
 grow      founds a cluster of half of --nodes from one list, and then doubles it
 ratios    fails if the cost of a key depends on the shape of the data, or that of compaction on the size of the store
 
-Nodes have one shard and `--sync os`, and values have 100 bytes. Needs cc, redis-cli and redis-server, and the ports from 7411 on.
+Nodes have one shard and `--sync os`, and values have 100 bytes. Needs cc, redis-cli and redis-server.
 """
 
 import argparse
 import contextlib
-import http.client
 import json
 import os
 import shutil
@@ -28,7 +27,13 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-PORT = 7410
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tests/soak"))
+
+import launcher
+from launcher import LOOPBACK, Node, eventually, free_port
+
+# How long a copy may take, in seconds.
+PATIENCE = 3600
 SLOTS = 16384
 
 # Prints keys of every n-th slot, so that a few slots are as full as in a far larger cluster. The hash is that of src/protocol/ring/token.rs.
@@ -65,14 +70,6 @@ class Cost:
         print(f"{what}: {self.seconds:.1f} s, {self.cpu / keys * 1e6:.2f} µs of CPU time for each of {keys} keys", flush=True)
 
 
-def until(holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 3600
-    while not holds():
-        if time.monotonic() > deadline:
-            sys.exit("it has not ended after an hour")
-        time.sleep(0.25)
-
-
 def redis(port: int, *words: str) -> str:
     return subprocess.run(["redis-cli", "-p", str(port), *words], capture_output=True, text=True, check=False).stdout
 
@@ -81,7 +78,7 @@ def write(port: int, command: list[bytes], keys: Iterable[bytes], value_bytes: i
     """Sends the command with `pairs` keys and values at a time, in pipelines. The keys must fill the last command."""
     noise = os.urandom(value_bytes + 65536)
     head = b"*%d\r\n" % (len(command) + 2 * pairs) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in command)
-    with socket.create_connection(("127.0.0.1", port), 600) as connection, connection.makefile("rb") as replies:
+    with socket.create_connection((LOOPBACK, port), 600) as connection, connection.makefile("rb") as replies:
         pending: list[bytes] = []
 
         def send() -> None:
@@ -100,41 +97,30 @@ def write(port: int, command: list[bytes], keys: Iterable[bytes], value_bytes: i
         send()
 
 
+def metric(node: Node, name: str) -> float:
+    return node.metric(f"ringdove_{name} ")
+
+
 class Cluster:
-    def __init__(self, binary: str, home: Path, founders: int) -> None:
+    def __init__(self, binary: Path, home: Path, founders: int) -> None:
         self.binary = binary
         self.home = home
-        self.seeds = ",".join(f"127.0.0.1:{PORT + node}" for node in range(1, founders + 1))
-        self.nodes: dict[int, subprocess.Popen[bytes]] = {}
+        self.nodes: list[Node] = []
+        self.founders = self.create(founders)
+        self.first = self.founders[0]
 
-    def start(self, node: int) -> None:
-        flags = f"start --name n{node} --listen 127.0.0.1:{PORT + node} --data d{node} --shards 1 --sync os --seeds {self.seeds}"
-        environment = {**os.environ, "RINGDOVE_PAGES": str(self.home)}
-        with open(self.home / f"n{node}.log", "ab") as log:
-            self.nodes[node] = subprocess.Popen([self.binary, *flags.split()], cwd=self.home, env=environment, stdout=log, stderr=log)
-
-    def kill(self, node: int) -> None:
-        process = self.nodes.pop(node)
-        process.kill()
-        process.wait()
-
-    def run(self, *words: str) -> bytes:
-        return subprocess.run([self.binary, "--endpoint", f"127.0.0.1:{PORT + 1}", *words], capture_output=True, check=False).stdout
+    def create(self, count: int) -> list[Node]:
+        numbers = range(len(self.nodes) + 1, len(self.nodes) + count + 1)
+        created = [Node(self.binary, self.home, f"n{number}", ["--shards", "1", "--sync", "os"]) for number in numbers]
+        self.nodes += created
+        return created
 
     def cpu(self) -> float:
-        # The ID of a process's CPU clock on Linux, as clock_getcpuclockid(3) gives it.
-        return sum(time.clock_gettime(~process.pid << 3 | 2) for process in self.nodes.values())
-
-    def metric(self, node: int, name: str) -> float:
-        with contextlib.suppress(OSError), contextlib.closing(http.client.HTTPConnection("127.0.0.1", PORT + node, timeout=30)) as connection:
-            connection.request("GET", "/metrics")
-            for line in connection.getresponse().read().decode().splitlines():
-                if line.startswith(f"ringdove_{name} "):
-                    return float(line.split()[1])
-        return 0
+        return sum(node.cpu_seconds() for node in self.nodes if node.process is not None)
 
     def is_settled(self) -> bool:
-        partitions = json.loads(self.run("ring", "-o", "json") or "{}").get("partitions", [])
+        launcher.check_none_has_exited(self.nodes)
+        partitions = json.loads(self.first.attempt("ring", "-o", "json").stdout or "{}").get("partitions", [])
         owners = {owner for partition in partitions for owner in partition["owners"]}
         return len(owners) == len(self.nodes) and not any(it.get("change") or it.get("goal") for it in partitions)
 
@@ -146,74 +132,78 @@ class Cluster:
             time.sleep(2)
             return self.cpu() - before < 0.2
 
-        until(is_idle)
+        eventually("the nodes are idle", is_idle, PATIENCE)
 
     def load(self, keys: int, shape: str) -> None:
         subprocess.run(["cc", "-O3", "-x", "c", "-", "-o", self.home / "pick"], input=PICKER.encode(), check=True)
         stride = min(SLOTS, max(1, SLOTS * 50_000 // keys)) if shape == "full-slots" else 1
-        if shape == "serial" and not self.run("bucket", "map", "0", "serial:all"):
-            sys.exit("the serial bucket was not mapped")
+        if shape == "serial":
+            self.first.run("bucket", "map", "0", "serial:all")
         with subprocess.Popen([self.home / "pick", str(keys), str(stride)], stdout=subprocess.PIPE) as picker:
             names = (line.rstrip() for line in picker.stdout or ())
             command = {"hash": [b"HSET", b"huge"], "serial": [b"MSET"]}.get(shape)
-            write(PORT + 1, command or [b"SET"], names, pairs=100 if command else 1)
+            write(self.first.port, command or [b"SET"], names, pairs=100 if command else 1)
         self.rest()
 
-    def add(self, nodes: Iterable[int], has_begun: Callable[[], bool] = lambda: True) -> Cost:
+    def add(self, nodes: list[Node], has_begun: Callable[[], bool] = lambda: True) -> Cost:
         began, before = time.monotonic(), self.cpu()
-        for node in nodes:
-            self.start(node)
-        until(has_begun)
-        until(self.is_settled)
+        launcher.start(nodes, seeds=self.founders)
+        eventually("the copy has begun", has_begun, PATIENCE)
+        eventually("the ring has settled", self.is_settled, PATIENCE)
         return Cost(time.monotonic() - began, self.cpu() - before)
 
     def replace(self) -> Cost:
-        self.kill(3)
-        shutil.rmtree(self.home / "d3")
+        node = self.nodes[-1]
+
+        def has_begun() -> bool:
+            launcher.check_none_has_exited(self.nodes)
+            # The node does not listen at once.
+            with contextlib.suppress(OSError):
+                return metric(node, "copied_bytes_total") > 0
+            return False
+
+        launcher.destroy([node])
         before = self.cpu()
-        seconds = self.add([3], lambda: self.metric(3, "copied_bytes_total") > 0).seconds
+        seconds = self.add([node], has_begun).seconds
         self.rest()
-        if self.metric(3, "log_live_bytes") < 0.99 * self.metric(1, "log_live_bytes"):
+        if metric(node, "log_live_bytes") < 0.99 * metric(self.first, "log_live_bytes"):
             sys.exit("the new node lacks data")
         return Cost(seconds, self.cpu() - before)
 
     def churn(self) -> Cost:
         began, before = time.monotonic(), self.cpu()
-        write(PORT + 1, [b"SET"], (b"hot:%d" % (number % 5000) for number in range(100_000)), 20_000)
+        write(self.first.port, [b"SET"], (b"hot:%d" % (number % 5000) for number in range(100_000)), 20_000)
         self.rest()
         return Cost(time.monotonic() - began, self.cpu() - before)
 
 
 @contextlib.contextmanager
-def running(binary: str, keys: int, shape: str = "spread", founders: int = 3) -> Iterator[Cluster]:
+def running(binary: Path, keys: int, shape: str = "spread", founders: int = 3) -> Iterator[Cluster]:
     with tempfile.TemporaryDirectory() as home:
         cluster = Cluster(binary, Path(home), founders)
-        try:
-            founding = cluster.add(range(1, founders + 1))
-            cluster.run("status", "--wait", "5m")
+        with launcher.stopping(cluster.nodes):
+            founding = cluster.add(cluster.founders)
+            cluster.first.run("status", "--wait", "5m")
             if keys:
                 cluster.load(keys, shape)
             else:
                 print(f"{founders} nodes found a cluster: {founding.seconds:.1f} s, {founding.cpu:.1f} s of CPU time", flush=True)
             yield cluster
-        finally:
-            for node in list(cluster.nodes):
-                cluster.kill(node)
 
 
-def socket_copy(home: Path) -> Cost:
+def socket_copy(node: Node) -> Cost:
     began, before = time.monotonic(), time.process_time()
-    with socket.create_server(("127.0.0.1", 0)) as server:
+    with socket.create_server((LOOPBACK, 0)) as server:
 
         def receive() -> None:
-            with server.accept()[0] as connection, connection.makefile("rb") as source, tempfile.TemporaryFile(dir=home) as copy:
+            with server.accept()[0] as connection, connection.makefile("rb") as source, tempfile.TemporaryFile(dir=node.home) as copy:
                 shutil.copyfileobj(source, copy, 1 << 20)
                 os.fsync(copy)
 
         receiver = threading.Thread(target=receive)
         receiver.start()
         with socket.create_connection(server.getsockname()) as connection:
-            for path in (home / "d1/shard-0").iterdir():
+            for path in (node.data / "shard-0").iterdir():
                 with path.open("rb") as file:
                     connection.sendfile(file)
         receiver.join()
@@ -221,7 +211,7 @@ def socket_copy(home: Path) -> Cost:
 
 
 def redis_sync(keys: int) -> Cost:
-    ports = PORT + 1, PORT + 2
+    ports = free_port(), free_port()
 
     def cpu() -> float:
         lines = (line.split(":") for port in ports for line in redis(port, "INFO", "cpu").split() if line.startswith("used_cpu"))
@@ -229,18 +219,18 @@ def redis_sync(keys: int) -> Cost:
 
     with contextlib.ExitStack() as stack:
         for port in ports:
-            flags = f"--port {port} --bind 127.0.0.1 --repl-diskless-sync-delay 0 --dir {stack.enter_context(tempfile.TemporaryDirectory())}"
+            flags = f"--port {port} --bind {LOOPBACK} --repl-diskless-sync-delay 0 --dir {stack.enter_context(tempfile.TemporaryDirectory())}"
             server = stack.enter_context(subprocess.Popen(["redis-server", *flags.split(), "--save", ""], stdout=subprocess.DEVNULL))
             stack.callback(server.kill)
-        until(lambda: all("PONG" in redis(port, "PING") for port in ports))
+        eventually("Redis answers", lambda: all("PONG" in redis(port, "PING") for port in ports))
         write(ports[0], [b"SET"], (b"key:%010d" % number for number in range(keys)))
         began, before = time.monotonic(), cpu()
-        redis(ports[1], "REPLICAOF", "127.0.0.1", str(ports[0]))
-        until(lambda: "master_link_status:up" in redis(ports[1], "INFO", "replication"))
+        redis(ports[1], "REPLICAOF", LOOPBACK, str(ports[0]))
+        eventually("Redis has synced", lambda: "master_link_status:up" in redis(ports[1], "INFO", "replication"), PATIENCE)
         return Cost(time.monotonic() - began, cpu() - before)
 
 
-def ratios(binary: str) -> bool:
+def ratios(binary: Path) -> bool:
     def cost(measure: Callable[[Cluster], Cost], keys: int, shape: str) -> float:
         with running(binary, keys, shape) as cluster:
             # Other load only ever adds to a CPU time.
@@ -258,7 +248,7 @@ def ratios(binary: str) -> bool:
 
 def main() -> None:
     parser = argparse.ArgumentParser(usage=__doc__)
-    parser.add_argument("binary", type=os.path.abspath)
+    parser.add_argument("binary", type=lambda path: Path(path).resolve())
     parser.add_argument("step", choices=["replace", "join", "churn", "grow", "ratios"])
     parser.add_argument("--keys", type=int, default=1_000_000, help="a multiple of 100")
     parser.add_argument("--shape", choices=["spread", "full-slots", "hash", "serial"], default="spread", help="full slots have 50,000 keys")
@@ -268,20 +258,20 @@ def main() -> None:
         sys.exit(0 if ratios(options.binary) else 1)
     if options.step == "grow":
         with running(options.binary, 0, founders=options.nodes // 2) as cluster:
-            cost = cluster.add(range(options.nodes // 2 + 1, options.nodes + 1))
+            cost = cluster.add(cluster.create(options.nodes - options.nodes // 2))
             print(f"they grow to {options.nodes}: {cost.seconds:.1f} s, {cost.cpu:.1f} s of CPU time")
         return
     with running(options.binary, options.keys, options.shape) as cluster:
         if options.step == "churn":
             cluster.churn().show("churn", 100_000)
         elif options.step == "join":
-            before = {node: cluster.metric(node, "driver_bytes_out_total") for node in cluster.nodes}
-            cluster.add([4]).show("join", options.keys * 3 // 4)
-            print("MB from each source:", [round((cluster.metric(node, "driver_bytes_out_total") - sent) / 1e6) for node, sent in before.items()])
+            before = {node: metric(node, "driver_bytes_out_total") for node in cluster.nodes}
+            cluster.add(cluster.create(1)).show("join", options.keys * 3 // 4)
+            print("MB from each source:", [round((metric(node, "driver_bytes_out_total") - sent) / 1e6) for node, sent in before.items()])
         else:
             cluster.replace().show("replace", options.keys)
-            print(f"{cluster.metric(3, 'copied_bytes_total') / options.keys:.0f} bytes were copied for each key")
-            socket_copy(cluster.home).show("socket copy", options.keys)
+            print(f"{metric(cluster.nodes[-1], 'copied_bytes_total') / options.keys:.0f} bytes were copied for each key")
+            socket_copy(cluster.first).show("socket copy", options.keys)
     if options.step == "replace":
         redis_sync(options.keys).show("full sync of Redis", options.keys)
 

@@ -4,7 +4,7 @@
     tools/bench/levels.py BINARY [--nodes 3] [--rounds 12]
 
 Each level is chosen once by a bucket's policy, and once by RD.LEVEL. 64 connections to one node send pipelines of 16 commands, for random
-keys with values of 100 bytes. Nodes have one shard and `--sync os`. Needs the ports from 7411 on.
+keys with values of 100 bytes. Nodes have one shard and `--sync os`.
 """
 
 import argparse
@@ -13,11 +13,12 @@ import random
 import socket
 import statistics
 import sys
-import tempfile
 from collections import defaultdict
 from pathlib import Path
 
-from copying import PORT, Cluster
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tests/soak"))
+
+from launcher import Node, local_cluster
 
 CONNECTIONS = 64
 PIPELINE = 16
@@ -54,30 +55,30 @@ def receive(connection: socket.socket, marker: bytes, count: int) -> None:
             sys.exit(f"a command has failed, or found nothing: {replies!r}")
 
 
-def measure(cluster: Cluster, choice: str, pipelines: list[bytes], reads: bool) -> float:
+def measure(nodes: list[Node], choice: str, pipelines: list[bytes], reads: bool) -> float:
     """The CPU time of all nodes for one command, in microseconds, on connections that begin with `choice`."""
     with contextlib.ExitStack() as stack:
-        connections = [stack.enter_context(socket.create_connection(("127.0.0.1", PORT + 1), 60)) for _ in range(CONNECTIONS)]
+        connections = [stack.enter_context(socket.create_connection((nodes[0].host, nodes[0].port), 60)) for _ in range(CONNECTIONS)]
         for connection in connections:
             connection.sendall(f"{choice}\r\nPING\r\n".encode())
             receive(connection, b"PONG\r\n", 1)
         # Reads take less time, so they are repeated.
         pipelines = pipelines * (3 if reads else 1)
-        before = cluster.cpu()
+        before = sum(node.cpu_seconds() for node in nodes)
         for at in range(len(pipelines) + CONNECTIONS):
             connection = connections[at % CONNECTIONS]
             if at >= CONNECTIONS:
                 receive(connection, b"\n", PIPELINE * (2 if reads else 1))
             if at < len(pipelines):
                 connection.sendall(pipelines[at])
-        return (cluster.cpu() - before) / (len(pipelines) * PIPELINE) * 1e6
+        return (sum(node.cpu_seconds() for node in nodes) - before) / (len(pipelines) * PIPELINE) * 1e6
 
 
-def compare(cluster: Cluster, rounds: int) -> None:
+def compare(nodes: list[Node], rounds: int) -> None:
     choices = {}
     for level, (flags, arguments) in LEVELS.items():
-        if flags and not cluster.run("bucket", "set", level, *flags.split()):
-            sys.exit(f"the policy for {level} was not set")
+        if flags:
+            nodes[0].run("bucket", "set", level, *flags.split())
         choices[f"{level} by policy"] = f"RD.BUCKET {level}"
         choices[f"{level} by RD.LEVEL"] = f"RD.BUCKET named.{level}\r\nRD.LEVEL {arguments}"
     pipelines = {name: pipelines_of(form) for name, form in COMMANDS.items()}
@@ -86,7 +87,7 @@ def compare(cluster: Cluster, rounds: int) -> None:
     for _ in range(rounds + 1):
         for name in COMMANDS:
             for row, choice in random.sample(list(choices.items()), len(choices)):
-                times[row, name].append(measure(cluster, choice, pipelines[name], reads=name.endswith("GET")))
+                times[row, name].append(measure(nodes, choice, pipelines[name], reads=name.endswith("GET")))
     means = {cell: statistics.mean(values[1:]) for cell, values in times.items()}
     print(f"{'µs, and ratio':22}", *(f"{name:>12}" for name in COMMANDS))
     for row in choices:
@@ -99,13 +100,8 @@ def main() -> None:
     parser.add_argument("--nodes", type=int, default=3)
     parser.add_argument("--rounds", type=int, default=12)
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as home, contextlib.ExitStack() as stack:
-        cluster = Cluster(str(options.binary.resolve()), Path(home), options.nodes)
-        for node in range(1, options.nodes + 1):
-            cluster.start(node)
-            stack.callback(cluster.kill, node)
-        cluster.run("status", "--wait", "1m")
-        compare(cluster, options.rounds)
+    with local_cluster(options.binary, options.nodes, ["--shards", "1", "--sync", "os"]) as nodes:
+        compare(nodes, options.rounds)
 
 
 if __name__ == "__main__":

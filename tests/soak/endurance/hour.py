@@ -8,6 +8,7 @@ import argparse
 import random
 import shutil
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -15,11 +16,14 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-from members import HOST, PATIENCE, Members
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from launcher import PATIENCE, Failed, check_none_has_exited, kill
+from members import Members
 from resources import Sample, check_levelled_off, plot, sample
 from workloads import POLICIES, Refused, Unknown, Workload, all_workloads
 
-FAULTS = (Members.kill, Members.pause) * 2 + (Members.reweigh, Members.exchange, Members.lose_disk)
+FAULTS = (Members.kill, Members.pause) * 2 + (Members.kill_most, Members.reweigh, Members.exchange, Members.lose_disk)
 # In seconds. The pause keeps the load steady on any machine that is fast enough.
 BETWEEN_STEPS = 0.04
 BETWEEN_SAMPLES = 10
@@ -59,12 +63,12 @@ def operate(members: Members) -> None:
         ["top"],
         ["doctor"],
     ]
-    done = members.attempt(*random.choice(commands))
+    done = members.first.attempt(*random.choice(commands))
     # These codes report a key without a value, siblings, and a problem that `doctor` has found.
     assert done.returncode in (0, 3, 4, 8), f"{done.args} has failed: {done.stderr[-2000:]}"
     if random.random() < 0.1:
-        members.run("backup", backup, "--data", members.all[0].data)
-        members.run("verify", backup)
+        members.first.run("backup", backup, "--data", members.first.data)
+        members.first.run("verify", backup)
 
 
 class Run:
@@ -125,25 +129,28 @@ def main() -> None:
     options = parser.parse_args()
     home = options.output.resolve() / "run"
     shutil.rmtree(home, ignore_errors=True)
-    (home / "data").mkdir(parents=True)
+    home.mkdir(parents=True)
     members = Members(options.binary.resolve(strict=True), home)
     run = Run(members, options.minutes)
     watch = None
     try:
         members.found()
         for policy in POLICIES:
-            members.run("bucket", "set", *policy)
-        words = ["watch", "--prefix", "s:", "--endpoint", f"{HOST}:{members.all[0].port}"]
+            members.first.run("bucket", "set", *policy)
+        words = ["watch", "--prefix", "s:", "--endpoint", members.first.address]
         with (home / "watch.log").open("w") as log:
             watch = subprocess.Popen([members.binary, *words], stdout=subprocess.DEVNULL, stderr=log)
         run.play()
         assert watch.poll() is None, "the watch has ended"
-        members.check_no_crash()
+        check_none_has_exited(members.all)
+    except Failed:
+        print(f"\n# doctor\n{members.first.attempt('doctor').stdout}")
+        raise
     finally:
         if watch is not None:
             watch.kill()
             watch.wait()
-        members.stop()
+        kill(members.all)
         if run.samples:
             (home / "endurance.svg").write_text(plot(run.samples))
     members.check_no_panic()

@@ -6,7 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from members import Member
+from launcher import Node
 
 MIB = 1 << 20
 # For each resource, the growth that is noise: a buffer, a segment of each shard, a few connections.
@@ -22,7 +22,7 @@ class Sample:
     used: dict[str, float]
 
 
-def sample(member: Member, minute: float) -> list[Sample]:
+def sample(member: Node, minute: float) -> list[Sample]:
     """Returns nothing for a node that is down, or whose files change under the count."""
     process = member.process
     if process is None:

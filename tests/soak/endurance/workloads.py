@@ -16,7 +16,8 @@ from functools import partial
 from typing import Any
 
 import redis
-from members import HOST, Members
+from launcher import LOOPBACK
+from members import Members
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
@@ -73,7 +74,7 @@ class Client:
                 retry = Retry(NoBackoff(), 0)
                 # In RESP3 the answer to SUBSCRIBE is no reply, and the library would wait for one.
                 self._connection = library(
-                    HOST, port, db=self._database, socket_timeout=TIMEOUT, retry=retry, protocol=2
+                    LOOPBACK, port, db=self._database, socket_timeout=TIMEOUT, retry=retry, protocol=2
                 )
                 self._connection.connect()
         except redis.RedisError as error:
@@ -289,7 +290,7 @@ class Leases(Workload):
 
     def step(self) -> None:
         number = random.randrange(100)
-        connection = http.client.HTTPConnection(HOST, self._members.any_port(), timeout=TIMEOUT)
+        connection = http.client.HTTPConnection(LOOPBACK, self._members.any_port(), timeout=TIMEOUT)
         with closing(connection), suppress(OSError, http.client.HTTPException):
             connection.request("POST", f"/v1/lease/default/lease:{number}", headers={"ringdove-ttl": "2s"})
             response = connection.getresponse()

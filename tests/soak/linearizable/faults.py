@@ -3,55 +3,56 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from cluster import Cluster
+from cluster import cut, heal
+from launcher import Node, kill, start
 
 
 @contextmanager
-def kill_one(cluster: Cluster, nodes: list[int]) -> Iterator[None]:
-    cluster.kill(nodes[:1])
+def kill_one(nodes: list[Node]) -> Iterator[None]:
+    kill(nodes[:1])
     yield
-    cluster.start(nodes[:1])
+    start(nodes[:1], seeds=nodes)
 
 
 @contextmanager
-def kill_all(cluster: Cluster, nodes: list[int]) -> Iterator[None]:
+def kill_all(nodes: list[Node]) -> Iterator[None]:
     """At first only a bare majority returns, which must know all that was decided."""
-    cluster.kill(nodes)
-    cluster.start(nodes[len(nodes) // 2 :])
+    kill(nodes)
+    start(nodes[len(nodes) // 2 :], seeds=nodes)
     yield
-    cluster.start(nodes[: len(nodes) // 2])
+    start(nodes[: len(nodes) // 2], seeds=nodes)
 
 
 @contextmanager
-def pause_one(cluster: Cluster, nodes: list[int]) -> Iterator[None]:
-    cluster.pause(nodes[0])
+def pause_one(nodes: list[Node]) -> Iterator[None]:
+    nodes[0].pause()
     yield
-    cluster.resume(nodes[0])
+    nodes[0].resume()
 
 
 @contextmanager
-def split(cluster: Cluster, nodes: list[int]) -> Iterator[None]:
-    cluster.cut(nodes[: len(nodes) // 2], nodes[len(nodes) // 2 :])
+def split(nodes: list[Node]) -> Iterator[None]:
+    cut(nodes[: len(nodes) // 2], nodes[len(nodes) // 2 :])
     yield
-    cluster.heal()
+    heal()
 
 
 @contextmanager
-def split_with_bridge(cluster: Cluster, nodes: list[int]) -> Iterator[None]:
+def split_with_bridge(nodes: list[Node]) -> Iterator[None]:
     """The node in the middle reaches both sides, and gives each a majority."""
-    cluster.cut(nodes[: len(nodes) // 2], nodes[len(nodes) // 2 + 1 :])
+    cut(nodes[: len(nodes) // 2], nodes[len(nodes) // 2 + 1 :])
     yield
-    cluster.heal()
+    heal()
 
 
 @contextmanager
-def split_then_kill(cluster: Cluster, nodes: list[int]) -> Iterator[None]:
+def split_then_kill(nodes: list[Node]) -> Iterator[None]:
     """The node that has missed everything returns just as one of the others dies."""
-    cluster.cut(nodes[:1], nodes[1:])
+    cut(nodes[:1], nodes[1:])
     yield
-    cluster.kill(nodes[1:2])
-    cluster.heal()
-    cluster.start(nodes[1:2])
+    kill(nodes[1:2])
+    heal()
+    start(nodes[1:2], seeds=nodes)
 
 
 FAULTS = [kill_one, kill_all, pause_one, split, split_with_bridge, split_then_kill]

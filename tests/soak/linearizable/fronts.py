@@ -6,8 +6,9 @@ from contextlib import suppress
 from typing import Any
 
 import redis
-from cluster import PORT, Failed, host
+from cluster import PORT, host
 from history import Operation
+from launcher import Failed
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 

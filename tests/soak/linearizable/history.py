@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Literal
 
-from cluster import Failed, check
+from launcher import Failed, check
 
 # `unmet`: the condition did not hold. `refused`: an error promised that there was no effect.
 Outcome = Literal["done", "unmet", "refused", "unknown"]

@@ -17,7 +17,10 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from cluster import Cluster, Failed, check, eventually, make_network
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+import launcher
+from cluster import make_network, make_nodes
 from faults import FAULTS
 from history import (
     History,
@@ -25,6 +28,7 @@ from history import (
     check_versions,
     is_linearizable,
 )
+from launcher import Failed, Node, check, check_none_has_exited, eventually
 from workload import FAMILIES, Client, Workload
 
 # The nodes and copies of each cluster. With more nodes than copies, requests are forwarded.
@@ -44,54 +48,54 @@ SUCCESSES_OF_EACH_COMMAND, SUCCESSES_DURING_FAULTS, UNKNOWN_OUTCOMES = 3, 50, 3
 Periods = list[tuple[int, int]]
 
 
-def wait_for_progress(cluster: Cluster, workload: Workload) -> None:
+def wait_for_progress(nodes: list[Node], workload: Workload) -> None:
     first = len(workload.history)
 
     def has_progressed() -> bool:
-        cluster.check_no_node_has_exited()
+        check_none_has_exited(nodes)
         done = Counter(it.node for it in workload.history[first:] if it.outcome == "done")
-        return workload.stop.is_set() or all(done[node] >= SUCCESSES_BETWEEN_FAULTS for node in cluster.nodes)
+        return workload.stop.is_set() or all(done[node] >= SUCCESSES_BETWEEN_FAULTS for node in range(len(nodes)))
 
     eventually("operations succeed at every node", has_progressed)
 
 
-def inject_faults(cluster: Cluster, workload: Workload, rounds: int) -> Periods:
+def inject_faults(nodes: list[Node], workload: Workload, rounds: int) -> Periods:
     periods = []
-    wait_for_progress(cluster, workload)
+    wait_for_progress(nodes, workload)
     for fault in random.sample(FAULTS * rounds, len(FAULTS) * rounds):
-        nodes, length = random.sample(cluster.nodes, len(cluster.nodes)), random.choice(FAULT_LENGTHS)
-        print(f"  at {time.monotonic():.3f} s: {fault.__name__} of {nodes} for {length} s", flush=True)
-        with fault(cluster, nodes):
+        shuffled, length = random.sample(nodes, len(nodes)), random.choice(FAULT_LENGTHS)
+        print(f"  at {time.monotonic():.3f} s: {fault.__name__} of {[it.name for it in shuffled]} for {length} s", flush=True)
+        with fault(shuffled):
             began = time.monotonic_ns()
             if workload.stop.wait(length):
                 break
             periods.append((began, time.monotonic_ns()))
-        wait_for_progress(cluster, workload)
+        wait_for_progress(nodes, workload)
     return periods
 
 
-def record(cluster: Cluster, workload: Workload, rounds: int) -> Periods:
-    cluster.start(cluster.nodes)
-    cluster.wait_until_healthy()
-    places = [(node, patience) for patience in CLIENT_PATIENCE for node in cluster.nodes]
+def record(nodes: list[Node], workload: Workload, rounds: int) -> Periods:
+    launcher.start(nodes, seeds=nodes)
+    launcher.wait_until_healthy(nodes, len(nodes))
+    places = [(node, patience) for patience in CLIENT_PATIENCE for node in range(len(nodes))]
     clients = [Client(workload, number, *place) for number, place in enumerate(places)]
     with ThreadPoolExecutor(len(clients)) as pool:
         running = [pool.submit(client.run) for client in clients]
         for future in running:
             future.add_done_callback(lambda _: workload.stop.set())
         try:
-            periods = inject_faults(cluster, workload, rounds)
+            periods = inject_faults(nodes, workload, rounds)
         finally:
             workload.stop.set()
         for future in running:
             future.result()
     # These reads show a write that was lost, or was applied late, after the clients had left a key.
     for key in sorted({it.key for it in workload.history}):
-        for client in clients[-len(cluster.nodes) :]:
+        for client in clients[-len(nodes) :]:
             eventually(f"n{client.node} has read {key}", partial(client.read, key))
     for client in clients:
         client.close()
-    cluster.check_no_node_has_exited()
+    check_none_has_exited(nodes)
     return periods
 
 
@@ -109,14 +113,13 @@ def check_enough_has_happened(history: History, periods: Periods, rounds: int) -
         check(by_command[via] >= SUCCESSES_OF_EACH_COMMAND * rounds, f"{via} has succeeded {by_command[via]} times")
 
 
-def play(cluster: Cluster, checker: Path, rounds: int) -> None:
-    workload, home = Workload(), cluster.home
+def play(nodes: list[Node], home: Path, checker: Path, rounds: int) -> None:
+    workload = Workload()
     shutil.rmtree(home, ignore_errors=True)
-    (home / "data").mkdir(parents=True)
     try:
-        periods = record(cluster, workload, rounds)
+        periods = record(nodes, workload, rounds)
     finally:
-        cluster.stop()
+        launcher.kill(nodes)
         # Also after another failure, which the history may explain.
         is_correct = not workload.history or is_linearizable(workload.history, checker, home / "history.jsonl")
     check(is_correct, "the history is not linearizable")
@@ -144,7 +147,7 @@ def main() -> None:
         print(f"{nodes} nodes, {copies} copies", flush=True)
         home = options.output.resolve() / name
         try:
-            play(Cluster(binary, home, nodes, copies), checker, options.rounds)
+            play(make_nodes(binary, home, nodes, copies), home, checker, options.rounds)
         except Failed as error:
             sys.exit(f"FAILED: {error}\nThe history and the nodes' logs are in {home}")
     print("All histories are linearizable, and all falsified ones were refuted.")

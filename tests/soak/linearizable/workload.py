@@ -6,9 +6,9 @@ import threading
 import time
 from collections import Counter
 
-from cluster import Failed
 from fronts import DATABASES, Http, Redis
 from history import History, Operation
+from launcher import Failed
 
 SECOND = 1_000_000_000
 # For each family of keys, its operations as the kind and the command.

@@ -9,7 +9,8 @@ from contextlib import contextmanager
 from typing import Any
 
 import redis
-from nodes import PORT, Failed, Site, check
+from launcher import Failed, check
+from nodes import PORT, Site
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 from redis.sentinel import Sentinel

@@ -2,7 +2,7 @@
 
 Adds a site, cuts and heals the link, destroys each site in turn, and removes one, while Redis
 clients check every reply. A wrong reply, an error or a lost write ends the run with exit code 1.
-Times and traffic are only printed, as the rows of the table in src/docs/performance.md.
+Times and traffic are only printed, as the rows of the table in tools/speed/README.md.
 
 This needs root, and leaves the machine as it was.
 """
@@ -17,10 +17,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
 import redis
 from clients import TTL, Client, clients_of, connect, pipelined, sentinel, traffic
+from launcher import Failed, check, eventually, kill
 from network import ROUND_TRIP, SITES, Link
-from nodes import Failed, Site, check, eventually, replicas_are_equal
+from nodes import Site, replicas_are_equal
 
 MIB = 1 << 20
 # The data of the first site, which no client changes later.
@@ -90,11 +93,11 @@ class Run:
         with traffic(self.clients[old]):
             new.start(seeds=old)
             new.wait_until_healthy(6)
-            check(old.json("status")["copies"] == 3, "the new nodes changed the number of copies")
+            check(old.nodes[0].json("status")["copies"] == 3, "the new nodes changed the number of copies")
             began, before = time.monotonic(), self.link.crossed()
             old.apply("copies", "a=3", "b=3")
             took, crossed = time.monotonic() - began, self.link.crossed() - before
-        for partition in new.json("ring")["partitions"]:
+        for partition in new.nodes[0].json("ring")["partitions"]:
             check(sorted(partition["owners"]) == sorted(old.names + new.names), f"a replica is missing: {partition}")
         self.check_nothing_is_lost(new, old)
         return took, crossed
@@ -111,10 +114,9 @@ class Run:
             time.sleep(MEASUREMENT)
         self.row("latency at cluster-wide `quorum`", percentiles(latencies))
 
-        self.a.run("bucket", "set", "default", "--local", "--available")
-        for site in (self.a, self.b):
-            for node in range(3):
-                eventually("each node has the policy", lambda: "local" in site.run("bucket", "list", node=node))  # noqa: B023
+        self.a.nodes[0].run("bucket", "set", "default", "--local", "--available")
+        nodes = self.a.nodes + self.b.nodes
+        eventually("each node has the policy", lambda: all("local" in node.run("bucket", "list") for node in nodes))
         with traffic(self.all_clients) as latencies:
             time.sleep(MEASUREMENT)
         self.row("latency at local `quorum`", percentiles(latencies))
@@ -217,7 +219,7 @@ class Run:
             else:
                 command = ["apply", "leave", *names, "--lost"]
             # Both are refused until the other members have been silent for some seconds.
-            eventually(f"{' '.join(command)} succeeds", lambda: left.attempt(*command).returncode == 0)
+            eventually(f"{' '.join(command)} succeeds", lambda: left.nodes[0].attempt(*command).returncode == 0)
             if had_oldest:
                 left.apply("leave", *names, "--lost")
             left.apply("copies", f"{left.zone}=3")
@@ -261,7 +263,7 @@ def explain_failure(sites: list[Site], home: Path) -> None:
     for site in sites:
         if site.names:
             for command in ("status", "doctor"):
-                done = site.attempt(command)
+                done = site.nodes[0].attempt(command)
                 print(f"\n# {command} in {site.zone}\n{done.stdout}{done.stderr}")
             # A short read may be stale. Here that means that a node was too slow to answer its neighbours.
             with suppress(OSError):
@@ -286,8 +288,7 @@ def main() -> None:
             explain_failure(sites, Path(home))
             sys.exit(f"FAILED: {error}")
         finally:
-            for site in sites:
-                site.destroy()
+            kill(node for site in sites for node in site.nodes)
 
 
 if __name__ == "__main__":
