@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::process::{Peer, directory, preloaded, ringdove, run};
 use super::stable::Three;
 use super::tools::free_addr;
-use super::upgrades::{metrics, until_shown};
+use super::upgrades::{metrics, until_shown, until_switched};
 use crate::tools::real_deadlines;
 
 /// Sends inline Redis commands whose replies have one line each, and returns those.
@@ -50,7 +50,7 @@ fn an_idle_disk_that_hangs_is_named_and_avoided_until_it_works_again() {
     let [sick, well, _third] = [0, 1, 2].map(start);
     run(&["status", "--wait", "10m", "--endpoint", &all]).with(0);
 
-    until_shown("\nringdove_ring_protocol 10\n", || metrics(&sick));
+    until_switched(&sick);
 
     fs::write(&hang_file, "").expect("written");
     // Its heartbeats go on although it has a vote and a ring to save. A leader with such a disk cannot
@@ -101,7 +101,7 @@ fn a_start_fsyncs_the_directories_that_it_finds() {
 #[test]
 fn no_increment_repeats_a_number_while_another_node_restarts() {
     let mut three = Three::start();
-    until_shown("\nringdove_ring_protocol 10\n", || metrics(three.at(0)));
+    until_switched(three.at(0));
     let addrs = [1, 2, 1, 2].map(|node| three.at(node).addr.clone());
     let commands = Vec::from_iter((0..9).map(|key| format!("INCR id{key}")));
     let is_done = AtomicBool::new(false);

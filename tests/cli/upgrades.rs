@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ringdove::server::{Node, NodeConfig};
+use ringdove_protocol::ring::Feature;
 
 use super::process::{Peer, directory, run};
 use super::tools::{free_addr, output_of};
@@ -34,6 +35,12 @@ pub fn until_shown(part: &str, read: impl Fn() -> String) {
         assert!(Instant::now() < until, "{part:?} never appeared in {text}");
         std::thread::sleep(Duration::from_millis(100));
     }
+}
+
+/// Waits until a node's ring has switched to the newest protocol.
+pub fn until_switched(peer: &Peer) {
+    let line = format!("\nringdove_ring_protocol {}\n", Feature::NEWEST_PROTOCOL);
+    until_shown(&line, || metrics(peer));
 }
 
 /// The format of a data directory, by which earlier releases decide whether to open it.
@@ -94,7 +101,7 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
 
     assert_eq!(ann.stop(), 0);
     let ann = start(0, &[]);
-    until_shown("\nringdove_ring_protocol 10\n", || metrics(&bob));
+    until_switched(&bob);
     bob.run(&["bucket", "set", "b", "--available"]).with(0);
     bob.run(&["set", "add", "tags", "tea"]).with(0);
     assert_eq!((ann.stop(), bob.stop()), (0, 0));
@@ -149,7 +156,7 @@ fn fixture_opens_whole_and_is_upgraded(format: u8) {
     let dir = directory();
     let data = unpack_fixture(format, dir.path());
     let peer = Peer::start(&data);
-    until_shown("\nringdove_ring_protocol 10\n", || metrics(&peer));
+    until_switched(&peer);
     for (command, expected) in [
         ("get greeting", "hello"),
         ("get cart --all", "tea, milk\ntea, bread\n"),
