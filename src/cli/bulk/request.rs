@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use async_channel::{Receiver, Sender};
 use ringdove_client::{GetResponse, RequestError};
+use ringdove_io::rt;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{Consistency, FailureReason, HistoryError, Level, Request, Response};
@@ -23,7 +24,7 @@ use crate::cli::connection::Client;
 use crate::cli::error::CliError;
 use crate::cli::input::{Entry, RecordError};
 use crate::cli::requests::past::{history_error, past_error};
-use crate::cli::requests::retries::Retries;
+use crate::cli::requests::retries::{ATTEMPTS, backoff};
 
 /// The longest pause before a line that a full disk refused is sent again.
 const BACKOFF_MAX: Duration = Duration::from_millis(800);
@@ -312,11 +313,12 @@ impl Worker {
         done: &Sender<WorkerEvent>,
         make: impl Fn(u32) -> F,
     ) -> Result<T, LineOutcome> {
-        let mut retries = Retries::DEFAULT;
+        let mut attempt = 0;
         let mut refused: Option<Instant> = None;
         let mut unknown = None;
         loop {
-            let answer = make(retries.attempt).await;
+            attempt += 1;
+            let answer = make(attempt).await;
             if let Some(error) = answer.as_ref().err().filter(|it| it.may_have_applied()) {
                 unknown = Some(error.problem());
             }
@@ -332,12 +334,14 @@ impl Worker {
                 if !self.refusals.should_retry(why, since) {
                     return Err(LineOutcome::ReadOnly(why));
                 }
-                retries.pause(BACKOFF_MAX).await;
+                rt::sleep(backoff(attempt).min(BACKOFF_MAX)).await;
                 continue;
             }
             match answer {
                 Ok(answer) => return Ok(answer),
-                Err(error) if error.retryable() && !self.is_stopped() && retries.next().await => {}
+                Err(error) if error.retryable() && attempt < ATTEMPTS && !self.is_stopped() => {
+                    rt::sleep(backoff(attempt)).await;
+                }
                 Err(error @ RequestError::Unreachable { .. }) => {
                     return Err(LineOutcome::Unreachable(error.into()));
                 }

@@ -25,7 +25,7 @@ use crate::cli::requests::each_key::{
 };
 use crate::cli::requests::key_pages::{KeyPages, KeyRange};
 use crate::cli::requests::past::{check_readable, past_error};
-use crate::cli::requests::retries::{Retries, retryable_if_idempotent};
+use crate::cli::requests::retries::{ATTEMPTS, retried, retryable_if_idempotent};
 use crate::cli::words::{count, grouped, time};
 
 /// How many of the changes are shown before the question.
@@ -195,9 +195,10 @@ impl Revert<'_> {
         let command = HistoryCommand::Revert { to: self.args.to, until: self.until, dry_run };
         async move {
             let history = client.history(&key);
-            Retries::DEFAULT
-                .run(retryable_if_idempotent, || history.revert_as(writer.clone(), command.clone()))
-                .await
+            retried(ATTEMPTS, retryable_if_idempotent, || {
+                history.revert_as(writer.clone(), command.clone())
+            })
+            .await
         }
     }
 

@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 use indicatif::{ProgressBar, ProgressStyle};
+use ringdove_client::RequestError;
 use ringdove_protocol::wire::{KeyBounds, KeyQuery, PROTOCOL_KEYS, TypedKey, TypedKeyPage};
 
-use super::retries::Retries;
+use super::retries::{ATTEMPTS, retried};
 use crate::cli::args::{BoundArgs, KeyEncoding};
 use crate::cli::connection::{Client, key_bytes};
 use crate::cli::error::CliError;
@@ -149,23 +150,16 @@ impl KeyPages {
     }
 
     async fn ask(&mut self, mut query: KeyQuery) -> Result<TypedKeyPage, CliError> {
-        let mut retries = Retries::DEFAULT;
         loop {
             let bounds = self.is_sorted.then_some(&self.range.bounds);
-            match self.client.unchecked_key_page(&query, bounds).await {
-                Ok(page) => return Ok(page),
-                Err(error)
-                    if self.is_sorted
-                        && !self.has_begun
-                        && !self.range.bounds.has_history
-                        && is_unsupported(&error) =>
-                {
-                    self.is_sorted = false;
-                    self.sorted_from = std::mem::take(&mut query.after);
-                }
-                Err(error) if error.retryable() && retries.next().await => {}
-                Err(error) => return Err(error.into()),
+            let may_fall_back = self.is_sorted && !self.has_begun && !self.range.bounds.has_history;
+            let falls_back = |error: &RequestError| may_fall_back && is_unsupported(error);
+            let page = || self.client.unchecked_key_page(&query, bounds);
+            match retried(ATTEMPTS, |it| it.retryable() && !falls_back(it), page).await {
+                Err(error) if falls_back(&error) => self.is_sorted = false,
+                ended => return Ok(ended?),
             }
+            self.sorted_from = std::mem::take(&mut query.after);
         }
     }
 

@@ -40,7 +40,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::json_line;
 use crate::cli::requests::leases;
-use crate::cli::requests::retries::Retries;
+use crate::cli::requests::retries::{ATTEMPTS, retried};
 use crate::cli::typed::import::{Import, Outcome};
 use crate::cli::words::{count, grouped};
 use crate::server::{is_backup, ran_alone, synced_batches};
@@ -299,7 +299,7 @@ async fn write_typed(
     beside: bool,
 ) -> Result<Imported, String> {
     let import = Import { client, key, value, chosen, skip_existing: false, earlier: 0, beside };
-    let report = Retries::DEFAULT.run(RequestError::retryable, || import.run()).await;
+    let report = retried(ATTEMPTS, RequestError::retryable, || import.run()).await;
     match report.map_err(|error| error.problem())?.outcome {
         Outcome::Expired => Ok(Imported::Expired),
         Outcome::Contradicted(why) => Err(why),
@@ -325,5 +325,5 @@ async fn write_one(
         let Some(write) = expiry::attempt(&write, expiry) else { return Ok(Imported::Expired) };
         client.execute(Request::Put(write)).await.map(|_| Imported::Written)
     };
-    Retries::DEFAULT.run(RequestError::retryable, attempt).await
+    retried(ATTEMPTS, RequestError::retryable, attempt).await
 }

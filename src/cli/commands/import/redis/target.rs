@@ -16,7 +16,7 @@ use ringdove_protocol::wire::{
 use super::keys::{Header, Kind, Page, SourceKey};
 use crate::cli::args::expiry::{self, is_same_deadline};
 use crate::cli::connection::Client;
-use crate::cli::requests::retries::{Retries, retryable_if_idempotent};
+use crate::cli::requests::retries::{retried, retryable_if_idempotent};
 use crate::cli::typed::lines::parts;
 use crate::cli::typed::{run, unfitting};
 use crate::cli::words::time;
@@ -170,7 +170,7 @@ impl Cluster {
         let terms =
             Terms { write: self.chosen, no_default_ttl: true, timeout: Some(TIMEOUT), read: None };
         let attempt = || run(&self.client, &header.key, commands.clone(), terms);
-        Ok(Retries::with_attempts(ATTEMPTS_MAX).run(retryable_if_idempotent, attempt).await?.0)
+        Ok(retried(ATTEMPTS_MAX, retryable_if_idempotent, attempt).await?.0)
     }
 
     async fn describe(&self, header: &Header) -> Result<Option<Description>, RequestError> {

@@ -24,7 +24,7 @@ use crate::cli::requests::each_key::{
 };
 use crate::cli::requests::key_pages::{KeyPages, KeyRange};
 use crate::cli::requests::reads::read_omitted;
-use crate::cli::requests::retries::{Retries, retryable_if_idempotent};
+use crate::cli::requests::retries::{ATTEMPTS, retried, retryable_if_idempotent};
 use crate::cli::words::{count, grouped};
 use crate::merge::union_of;
 
@@ -103,9 +103,7 @@ pub(super) async fn resolve_many(
         let (client, args) = (client.clone(), Arc::clone(&shared));
         // Each attempt reads again, so one after an unknown outcome finds what that has left.
         async move {
-            Retries::DEFAULT
-                .run(retryable_if_idempotent, || resolve_one(&client, &key, &args))
-                .await
+            retried(ATTEMPTS, retryable_if_idempotent, || resolve_one(&client, &key, &args)).await
         }
     };
     let end = keys
