@@ -119,8 +119,13 @@ fn an_added_site_serves_in_a_cut_and_survives_the_first() {
     }
     sites.all_have(3, &[], &["east", "west"]).unwrap();
     sites.write_all(4, "after");
-    sites.wait_for_members(&[3], 3);
-    sites.run(3, "force-epoch --left n3,n4,n5 --others-are-gone");
+    // Only this refusal tells when the last heartbeats of the killed members no longer count.
+    let force = ["force-epoch", "--left", "n3,n4,n5", "--others-are-gone"];
+    eventually("the east is no longer heard", || match sites.town.run(3, &force) {
+        Err(why) if why.contains("these members still answer") => Err(why),
+        forced => Ok(forced),
+    })
+    .unwrap();
     sites.run(3, "apply copies west=3 --wait 2m");
     eventually("the west is healthy", || sites.town.run(3, &["status", "--check"]).map(drop));
     sites.all_have(5, &["--read-level", "all"], &["after"]).unwrap();
