@@ -184,7 +184,7 @@ fn circle(folder: &Path, path: &str) -> Vec<String> {
     let entries: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
     let name = |path: &PathBuf| {
         let stem = path.file_stem().expect("a name").to_string_lossy().into_owned();
-        (stem != "mod" && stem != "lib" && stem != "tests").then_some(stem)
+        (!["mod", "lib", "tests", "testing"].contains(&&*stem)).then_some(stem)
     };
     let all: Vec<String> = entries.iter().filter_map(name).collect();
     let mut uses: Vec<(String, Vec<String>)> = Vec::new();
