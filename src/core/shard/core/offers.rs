@@ -55,6 +55,12 @@ impl Offers {
         self.open.values().any(|it| it.head.request == request)
     }
 
+    /// The encoded frame of an open offer.
+    #[cfg(test)]
+    pub(in crate::shard) fn frame(&self, offer: u64) -> Option<Bytes> {
+        self.open.get(&offer).map(|it| it.frame.clone())
+    }
+
     /// Whether a member has yet to fetch a delta of this slot.
     pub(in crate::shard) fn has_delta(&self, to: MemberNumber, slot: Slot) -> bool {
         self.open.values().any(|it| it.to == to && it.head.slot == slot && it.is_delta())

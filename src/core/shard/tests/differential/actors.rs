@@ -7,6 +7,8 @@
 //! - A replica folds the actor only when it has everything that any other has reported since.
 //! - A slot with dots of a listed actor that the shard never refused is stale, and is reset to
 //!   empty. It then counts for no read until it has what the other replicas had.
+//! - So is a slot that lost data, if a peer has folded an actor that it still names. It keeps the
+//!   values of other actors, and the writes that the shard has coordinated since it started.
 //!
 //! The shard decides when it folds and when it has caught up, and these checks say whether it may.
 //! Not here: the decision to list an actor, and members that have not learned of the newest list,
@@ -14,13 +16,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::steps::Verdict;
-use ringdove_protocol::ring::{Ring, enough};
-use ringdove_protocol::wire::{self, Frame, Payload, PeerMessage, StoreReason};
+use ringdove_protocol::ring::{Ring, Token, enough};
+use ringdove_protocol::wire::{self, FailureReason, Frame, Payload, PeerMessage, StoreReason};
 
 use super::cluster_model::{Checked, ClusterModel, Turn, check};
-use super::reference::{Change, Dot, Dots, Place};
-use super::shard_model::{ShardModel, dots};
+use super::reference::{Change, Dot, Dots, Place, place};
+use super::shard_model::{Image, ShardModel, as_written, dots};
 use crate::shard::Shard;
 
 /// What a replica that lost data must catch up with: for each other replica, the clock that was on
@@ -70,7 +73,9 @@ impl ClusterModel {
         }
         for (slot, copy) in turn.model.now.slots.clone() {
             // A new dot makes others ask for dots that only residual contexts here name.
-            if copy.entries.values().any(|entry| !entry.residual.within(&copy.clock)) {
+            let residuals = copy.entries.values().map(|entry| &entry.residual);
+            let mut seen = residuals.chain(copy.ranges.iter().map(|range| &range.context));
+            if seen.any(|seen| !seen.within(&copy.clock)) {
                 let dot = turn.model.mint(slot);
                 turn.model.slot(slot).clock.add(dot);
                 turn.model.slot(slot).raise(&Dots::of([dot]));
@@ -82,7 +87,49 @@ impl ClusterModel {
             let others = self.replica_set.iter().copied().filter(|replica| *replica != node);
             let missed = others.map(|replica| (replica, self.durable(replica, slot))).collect();
             turn.model.missed.insert(slot, missed);
+            let Image { slots, refused, retired, .. } = &turn.model.now;
+            if slots.get(&slot).is_some_and(|it| it.clock.names(refused) || it.clock.names(retired))
+            {
+                turn.model.possibly_stale.insert(slot);
+            }
         }
+    }
+
+    /// Rebuilds a slot if a peer's clock shows that it is stale. Returns whether it is.
+    pub(super) fn rebuild_if_stale(
+        &mut self,
+        turn: &mut Turn<'_>,
+        slot: u16,
+        theirs: &Dots,
+    ) -> bool {
+        let model = &mut turn.model;
+        let is_stale = model.missed.contains_key(&slot)
+            && model.slot(slot).clock.names(&theirs.closed)
+            && model.possibly_stale.remove(&slot);
+        if !is_stale {
+            return false;
+        }
+        self.counts.slot_resets += 1;
+        let is_of_slot = |key: &Key| Token::of(key).slot().number() == slot;
+        let mut kept = Vec::new();
+        for ((_, key), entry) in std::mem::take(model.slot(slot)).entries {
+            kept.extend(entry.values.iter().map(|(dot, it)| (key.clone(), as_written(*dot, it))));
+        }
+        kept.extend(model.coordinated.iter().filter(|(key, _)| is_of_slot(key)).cloned());
+        for (key, change) in kept {
+            if !model.refuses(slot, &place(&key), &change, StoreReason::Hint) {
+                model.slot(slot).apply(&place(&key), &change);
+            }
+        }
+        model.exchanges.retain(|_, exchange| exchange.slot != slot);
+        model.peer_clocks.retain(|(of, _), _| *of != slot);
+        model.reports.remove(&slot);
+        let aborted = model.gets.extract_if(.., |get| is_of_slot(&get.key));
+        let code = FailureReason::ReplicaReset.code();
+        turn.refusals.extend(aborted.filter(|get| !get.replied).map(|get| (get.reply_to, code)));
+        let clock = model.slot(slot).clock.clone();
+        self.went_back(turn.at.0, &BTreeMap::from([(slot, clock)]));
+        true
     }
 
     /// Notes that a node was rolled back to these clocks. No other replica can catch up with the

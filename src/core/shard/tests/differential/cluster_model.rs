@@ -12,6 +12,7 @@
 //! and trimming, if they were done correctly.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +21,10 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Ring, Token};
 use ringdove_protocol::wire::{self, FailureCode, Frame, Payload, Request, Response};
 
-use super::reference::{Change, Dot, Dots, Slot, Written};
-use super::shard_model::{Hint, Owed, Repairs, ReplyTo, ShardModel, dot, dots};
+use super::offers::{OfferId, Offered};
+use super::reference::{Change, Dot, Dots, RangeContext, Slot, Written};
+use super::routing::check_route_deadlines;
+use super::shard_model::{Hint, Owed, Repairs, ReplyTo, ShardModel, dot, dots, range_context};
 use crate::shard::{Effect, Event, Shard, ShardConfig};
 use crate::storage::Batch;
 
@@ -30,6 +33,8 @@ use crate::storage::Batch;
 pub(in crate::shard) enum Input {
     /// A client's request.
     Client(u64, Frame<Request>),
+    /// A driver's batch of commands, with its ID.
+    Commands(u64, wire::CommandBatch),
     /// A member's frame.
     Peer(u16, Frame<Payload>),
     /// The members that are up, and the ring.
@@ -50,6 +55,7 @@ impl Input {
     pub(in crate::shard) fn of(event: &Event) -> Self {
         match event {
             Event::Client(origin, frame) => Input::Client(origin.request, frame.clone()),
+            Event::Commands(origin, batch) => Input::Commands(origin.batch, batch.clone()),
             Event::Peer(from, frame) => Input::Peer(from.0, frame.clone()),
             Event::View(view) => {
                 let up = view.ring.members.iter().map(|member| member.number);
@@ -64,7 +70,6 @@ impl Input {
             Event::Appended(_)
             | Event::EndWait(_)
             | Event::EndAllWaits
-            | Event::Commands(..)
             | Event::StepAnswered(..)
             | Event::SyncFailed(_)
             | Event::Read(..)
@@ -152,6 +157,22 @@ counts!(
     folds,
     late_writes,
     outdated,
+    routed_here,
+    routed_forwarded,
+    routed_declined,
+    routed_unknown,
+    diverted,
+    probes,
+    batched_reads,
+    batched_declined,
+    clocks_named,
+    downloaded_pages,
+    downloaded_deltas,
+    downloaded_comparisons,
+    partial_downloads,
+    unfetched_deltas,
+    range_contexts,
+    resumed_exchanges,
 );
 
 /// A key, and the value written to it, unless the write was a delete.
@@ -173,6 +194,8 @@ pub(in crate::shard) struct ClusterModel {
     pub(super) written: BTreeMap<(u16, Dot), OfKey>,
     /// Clocks of a class of slots, by the fingerprint of all of them.
     pub(super) summaries: BTreeMap<(u16, u16, u64), BTreeMap<u16, Dots>>,
+    /// Every frame that was offered so far, by its sender.
+    pub(super) offered: BTreeMap<OfferId, Offered>,
 }
 
 /// The difference between the shard and the reference, if there is one.
@@ -185,9 +208,12 @@ pub(super) fn check(so: bool, what: impl FnOnce() -> String) -> Checked {
 /// The state of one step.
 pub(super) struct Turn<'a> {
     pub(super) model: ShardModel,
+    /// The shard after the step, for the decisions that are up to it.
+    pub(super) shard: &'a Shard,
     pub(super) at: (u16, u16),
     pub(super) now: Duration,
-    pub(super) effects: &'a [Effect],
+    /// The effects of the step, and the frames that it has offered as if they had been sent.
+    pub(super) effects: &'a [&'a Effect],
     /// The clocks before the step, for page requests that were sent in the middle of it.
     pub(super) clocks: BTreeMap<u16, Dots>,
     /// Requests that must be refused, and the failure codes.
@@ -195,6 +221,9 @@ pub(super) struct Turn<'a> {
     /// The slot that a peer asks for, with the peer's clock.
     pub(super) ask: Option<(u16, wire::PageRequest)>,
     pub(super) fetch: Option<wire::Fetch>,
+    pub(super) confirm: Option<wire::Confirm>,
+    /// The part of an offered frame that a peer asks for.
+    pub(super) wanted: Option<(OfferId, Range<usize>)>,
     pub(super) stored: Option<Owed>,
     /// The read repairs that finished reads must send.
     pub(super) repairs: Repairs,
@@ -230,6 +259,7 @@ impl ClusterModel {
             clocks: BTreeMap::new(),
             written: BTreeMap::new(),
             summaries: BTreeMap::new(),
+            offered: BTreeMap::new(),
         }
     }
 
@@ -294,19 +324,24 @@ impl ClusterModel {
             return;
         }
         self.counts.steps += 1;
-        let model = self.models.remove(&at).expect("one of the cluster's");
+        let mut model = self.models.remove(&at).expect("one of the cluster's");
+        let offered = self.newly_offered(&mut model, effects, shard);
+        let effects = Vec::from_iter(effects.iter().chain(&offered));
         let batch = flushed.unwrap_or(model.appended);
         let clocks =
             model.now.slots.iter().map(|(slot, copy)| (*slot, copy.clock.clone())).collect();
         let mut turn = Turn {
             model,
+            shard,
             at,
             now,
-            effects,
+            effects: &effects,
             clocks,
             refusals: Vec::new(),
             ask: None,
             fetch: None,
+            confirm: None,
+            wanted: None,
             stored: None,
             repairs: Repairs::new(),
             answer: None,
@@ -341,28 +376,31 @@ impl ClusterModel {
             }
             Input::LaneLost(member) => turn.model.lost(*member),
             Input::Synced(upto) => turn.model.on_synced(*upto, &self.replica_set),
-            Input::Tick => turn.model.tick(turn.now),
+            Input::Tick => turn.model.tick(turn.now, &self.config),
             Input::Refuse(actors) => turn.model.refuse(actors),
             Input::Client(request, frame) => {
                 self.request(turn, ReplyTo::Client(*request), frame.message.clone())?;
             }
+            Input::Commands(id, batch) => self.on_batch(turn, ReplyTo::Client(*id), batch),
             Input::Peer(from, frame) => self.on_peer_frame(turn, *from, frame.clone())?,
             Input::Other => {}
         }
         self.finish_seeks(turn)?;
+        self.follow_routes(turn)?;
         if let Some(owed) = turn.stored.take() {
             turn.model.owed.push(owed);
         }
         self.write_seconds(turn);
         // The shard's messages are noted first: it may have asked another member.
         for effect in turn.effects {
-            self.bind(turn, effect);
+            self.bind(turn, effect)?;
         }
         for effect in turn.effects {
             self.check_effect(turn, effect)?;
         }
         check(turn.refusals.is_empty(), || format!("not refused: {:?}", turn.refusals))?;
         check(turn.fetch.is_none(), || "a fetch is not answered".to_owned())?;
+        check_route_deadlines(turn)?;
         self.finish_reads(turn)?;
         for put in &turn.model.puts {
             check(!put.met(), || {
@@ -398,6 +436,7 @@ impl ClusterModel {
                 entries: BTreeMap::new(),
                 log: store.deletes(slot).map(|(at, key)| (dot(at), key)).collect(),
                 mark: dots(store.mark(slot)),
+                ranges: store.range_contexts(slot).map(range_context).collect(),
             };
             self.check_caught_up(model, number, shard)?;
             let own_closed = held.clock.closed.clone();
@@ -421,6 +460,14 @@ impl ClusterModel {
             let own = model.slot(number);
             differs("delete log", &held.log, &own.log)?;
             differs("mark", &held.mark, &own.mark)?;
+            // A range that the clock covers claims nothing more. The shard drops it when it likes,
+            // and may find it in its log again after a restart.
+            let open = |ranges: &[RangeContext]| {
+                Vec::from_iter(ranges.iter().filter(|it| !it.context.within(&held.clock)).cloned())
+            };
+            differs("range contexts", &open(&held.ranges), &open(&own.ranges))?;
+            own.ranges = held.ranges;
+            self.counts.range_contexts += own.ranges.len() as u64;
             let (mut places, mut held) = (BTreeSet::new(), Vec::new());
             for ((token, key), entry) in store.walk(slot, None) {
                 let at = (token.0, key);

@@ -10,11 +10,16 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::{Epoch, Token};
-use ringdove_protocol::wire::{Basis, Frame, Get, Level, Put, Request, Response};
+use ringdove_protocol::ring::{Epoch, MemberNumber, Token};
+use ringdove_protocol::wire::{
+    Basis, BatchTerms, Frame, Get, Level, Options, Put, Request, Response,
+};
 
+use super::super::batches::batch_of;
 use super::super::cluster::{Cluster, Plan};
+use super::cluster_model::check;
 use super::transitions::next_step;
+use crate::shard::{BatchOrigin, Event};
 
 /// The subject of a history, besides the faults that may always happen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +36,12 @@ pub(super) enum Kind {
 
 /// Three keys of one slot and one of another, of the other shard.
 const KEYS: [&str; 4] = ["k", "k97223", "k81216", "c"];
+/// Just more than the smallest piece in which an offered frame is fetched.
+const LARGE_VALUE_BYTES: usize = 2_100;
+
+/// How long the replicas may take to become equal once everything works again.
+const CONVERGENCE_SECONDS: u32 = 30;
+
 fn keys() -> Vec<Key> {
     KEYS.iter().map(|name| Key::new("default", name.as_bytes()).expect("a key")).collect()
 }
@@ -56,16 +67,21 @@ impl History {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let several = rng.random_bool(0.3) && matches!(kind, Kind::Plain | Kind::Retirements);
         let shards = if several { vec![2, 1, 4, 2] } else { vec![1] };
-        let mut plan = Plan {
-            shards,
-            protocol: ringdove_protocol::ring::Feature::Serial.protocol(),
-            ..Plan::default()
-        };
+        let mut plan = Plan { shards, ..Plan::default() };
         // The model answers each request in the step in which it arrives.
         plan.config.reconnect_wait = Duration::ZERO;
         plan.config.anti_entropy_interval = Duration::from_secs(1);
         plan.config.slow_peer_factor = 1;
-        plan.config.range_context_keys_min = usize::MAX;
+        // The slots of the histories are small, so these limits are lowered to be met at all.
+        plan.config.range_context_keys_min = [1, 1, 2][rng.random_range(0..3)];
+        if rng.random_bool(0.5) {
+            plan.config.whole_page_bytes_max = 200;
+            plan.config.offer_slots_min = 1;
+            // The model of replica set changes expects every delta in a frame of its own.
+            if kind != Kind::Moves {
+                plan.config.offer_bytes_min = 40;
+            }
+        }
         plan.config.page_bytes = [200, 400, 1 << 20, 1 << 20][rng.random_range(0..4)];
         plan.config.frame_values_max = [100, 1 << 20, 1 << 20][rng.random_range(0..3)];
         plan.config.delete_log_max = [1, 1 << 18][rng.random_range(0..2)];
@@ -104,7 +120,8 @@ impl History {
     fn write(&mut self, delete: bool) {
         self.requests += 1;
         let at = self.rng.random_range(0..KEYS.len());
-        let size = self.rng.random_range(0..90);
+        let is_large = self.requests.is_multiple_of(16);
+        let size = if is_large { LARGE_VALUE_BYTES } else { self.rng.random_range(0..90) };
         let value = (!delete).then(|| format!("{:<size$}", format!("v{}", self.requests)));
         // Mostly a context of this key, sometimes of another; mostly recent ones.
         let fits = |(of, _): &&(usize, Bytes)| *of == at;
@@ -133,6 +150,11 @@ impl History {
             timeout_ms: 3_000,
             forwarded: false,
         };
+        // As a Redis `SET`: an overwrite that is routed, and is never retried.
+        if !delete && self.rng.random_bool(0.25) {
+            let write = Request::from(Put { basis: Basis::Overwrite, ..put });
+            return self.request(at, write.with_options(Options::NONE.with_routed(true)));
+        }
         self.puts.push((at, put.clone()));
         self.request(at, Request::from(put));
     }
@@ -159,6 +181,18 @@ impl History {
         let (key, level) = (self.keys[at].clone(), self.level());
         let get = Get { key, floor: Bytes::new(), level, timeout_ms: 3_000, forwarded: false };
         self.request(at, Request::from(get));
+    }
+
+    /// Sends a read as a batched command, as the Redis front does.
+    fn batched_read(&mut self) {
+        self.requests += 1;
+        let at = self.rng.random_range(0..KEYS.len());
+        let terms = BatchTerms { read: self.level(), ..BatchTerms::QUORUM };
+        let batch = batch_of([format!("{} get", KEYS[at])].iter(), terms).expect("a command");
+        let node = self.node();
+        let shard = Token::of(&self.keys[at]).slot().shard(self.cluster.shards(node));
+        let origin = BatchOrigin { driver: 0, batch: self.requests };
+        self.cluster.step(node, shard, Event::Commands(origin, batch));
     }
 
     fn fault(&mut self) {
@@ -257,6 +291,24 @@ impl History {
         }
     }
 
+    /// Deletes a key, and restores a replica's backup from before that when the others may have
+    /// trimmed the delete from their logs. Only a full list then tells the replica of the delete.
+    fn lose_delete(&mut self) {
+        let replica = self.rng.random_range(1..=3);
+        let Some((at, put)) = self.puts.last().cloned() else { return };
+        self.cluster.save(replica, "old");
+        self.saved.push(replica);
+        self.requests += 1;
+        let operation = self.requests.into();
+        self.request(
+            at,
+            Request::from(Put { value: None, basis: Basis::Overwrite, operation, ..put }),
+        );
+        self.cluster.settle();
+        self.cluster.wait(Duration::from_secs(4));
+        self.cluster.restore(replica, "old", false);
+    }
+
     /// Some node learns of the newest ring, and the replica set takes its next step if it may.
     fn movement(&mut self) {
         let (node, members) = (self.node(), (self.node(), self.node()));
@@ -282,7 +334,11 @@ impl History {
             Kind::Retirements if self.rng.random_bool(0.3) => self.retirement(),
             Kind::Moves if self.rng.random_bool(0.4) => self.movement(),
             Kind::Damage if self.rng.random_bool(0.1) => self.damage(),
+            Kind::Damage if self.rng.random_bool(0.05) => self.lose_delete(),
             Kind::Plain | Kind::Retirements | Kind::Moves | Kind::Damage => {}
+        }
+        if self.kind != Kind::Moves && self.rng.random_bool(0.15) {
+            self.batched_read();
         }
         match self.rng.random_range(0..16) {
             0..5 => self.write(false),
@@ -322,5 +378,37 @@ impl History {
         self.cluster.all_learn();
         self.cluster.settle();
         self.cluster.wait(Duration::from_secs(4));
+    }
+
+    /// Waits after the end until the replicas are equal, and no shard has a hint or a request.
+    pub(super) fn converge(&mut self) -> Result<(), String> {
+        for _ in 0..CONVERGENCE_SECONDS {
+            if self.check_converged().is_err() {
+                self.cluster.wait(Duration::from_secs(1));
+            }
+        }
+        self.check_converged()
+    }
+
+    fn check_converged(&self) -> Result<(), String> {
+        for key in &self.keys {
+            let slot = Token::of(key).slot();
+            let copy = |replica: &MemberNumber| {
+                let store = self.cluster.shard(replica.0, slot).store();
+                (
+                    store.clock(slot),
+                    Vec::from_iter(store.entry(slot, key).unwrap_or_default().dots()),
+                )
+            };
+            let copies = Vec::from_iter(self.cluster.ring.replica_set(slot).iter().map(copy));
+            let are_equal = copies.iter().all(|copy| *copy == copies[0]);
+            check(are_equal, || format!("the replicas of {key} differ: {copies:?}"))?;
+            for node in self.cluster.nodes() {
+                let metrics = self.cluster.shard(node, slot).metrics();
+                let is_idle = metrics.hints_pending + metrics.requests + metrics.request_bytes == 0;
+                check(is_idle, || format!("n{node} has hints or requests left: {metrics:?}"))?;
+            }
+        }
+        Ok(())
     }
 }

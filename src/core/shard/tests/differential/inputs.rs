@@ -9,7 +9,7 @@ use std::time::Duration;
 use ringdove_protocol::causality::open_context;
 use ringdove_protocol::ring::{Slot, Token};
 use ringdove_protocol::wire::{
-    self, Basis, FailureCode, Frame, Payload, PeerMessage, Request, StoreReason,
+    self, Basis, FailureCode, Frame, Level, Payload, PeerMessage, Request, StoreReason,
 };
 
 use super::cluster_model::{Checked, ClusterModel, Turn};
@@ -29,7 +29,15 @@ impl ClusterModel {
     ) -> Checked {
         let replica = self.replica_set.contains(&turn.at.0);
         let replica_up = self.replica_set.iter().any(|replica| turn.model.up.contains(replica));
+        let is_of_client = matches!(reply_to, ReplyTo::Client(_));
         match request {
+            Request::Put(wire::Write { put, options, .. })
+                if is_of_client && options.routed && put.level != Level::One =>
+            {
+                turn.model.begin_routed(reply_to, put, turn.now);
+                Ok(())
+            }
+            Request::Put(write) if !is_of_client && self.declines_routed(turn, &write) => Ok(()),
             Request::Put(wire::Write { put, .. }) if replica || !replica_up => {
                 self.coordinate(turn, reply_to, put)
             }
@@ -165,6 +173,7 @@ impl ClusterModel {
         let dot = *change.dots().first().expect("a write has a dot");
         let operation = Operation { key: put.key.clone(), first: dot, last: change.clone() };
         turn.model.operations.entry(put.operation).or_insert(operation);
+        turn.model.coordinated.push((put.key.clone(), change.clone()));
         let siblings = if replica {
             let at = place(&put.key);
             turn.model.slot(slot).apply(&at, &change);
@@ -323,6 +332,7 @@ impl ClusterModel {
         frame: Frame<Payload>,
     ) -> Checked {
         let (slot, request) = (frame.slot.number(), frame.request);
+        turn.model.follow_route_answer(from, &frame);
         if !self.is_used(&mut turn.model, from, &frame) {
             turn.model.declined(from, request);
             turn.model.exchanges.remove(&request);
@@ -435,11 +445,10 @@ impl ClusterModel {
             Payload::Publish(_) | Payload::Activity(_) => {
                 unreachable!("only the server sends these")
             }
-            Payload::Copy(_) => unreachable!("the model's frames are small"),
+            Payload::Copy(ref message) => return self.on_copy_message(turn, from, &frame, message),
+            Payload::Batched(message) => self.on_batched_message(turn, from, request, message),
             Payload::Time(_) => unreachable!("the model keeps no history"),
-            Payload::WriteBatch(_) | Payload::Batched(_) => {
-                unreachable!("the model's clients send no commands")
-            }
+            Payload::WriteBatch(_) => unreachable!("the model's commands only read"),
             Payload::Peer(PeerMessage::Count(_)) | Payload::Peer(PeerMessage::Counted(_)) => {}
             Payload::Peer(PeerMessage::List(_)) | Payload::Peer(PeerMessage::Listed(_)) => {}
             Payload::Peer(PeerMessage::ClosingWanted(wanted)) => {
@@ -524,6 +533,9 @@ impl ClusterModel {
         body: &wire::AntiEntropyPage,
     ) {
         let page = shard_model::page(body);
+        if self.rebuild_if_stale(turn, slot, &page.clock) {
+            return;
+        }
         let asked = turn.model.exchanges.get(&id).is_some_and(|exchange| {
             exchange.peer == from
                 && exchange.slot == slot
@@ -545,7 +557,7 @@ impl ClusterModel {
         let copy = turn.model.slot(slot);
         let mark = copy.mark.clone();
         let lines = copy.log.len();
-        copy.absorb(&page);
+        copy.absorb(&page, self.config.range_context_keys_min);
         self.counts.log_lines += copy.log.len().saturating_sub(lines) as u64;
         self.counts.marks += u64::from(copy.mark != mark);
     }

@@ -9,31 +9,34 @@ use ringdove_protocol::causality::open_context;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::wire::{
-    self, FailureCode, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply, Response, Source,
-    StoreReason,
+    self, FailureCode, Frame, GetReply, Outcome, Payload, PeerMessage, PutReply, Request, Response,
+    Source, StoreReason,
 };
 
 use super::cluster_model::{Checked, ClusterModel, Turn, check, differs};
 use super::reference::{Change, Dot, Dots, Values, place};
+use super::routing::is_probe;
 use super::shard_model::{
-    self, Exchange, Forward, Get, Hint, Put, ReplyTo, Seek, ShardModel, as_written, change, dot,
-    dots, repairs, written,
+    self, Delivery, Exchange, Forward, Get, Hint, Put, ReplyTo, Seek, ShardModel, as_written,
+    change, dot, dots, repairs, written,
 };
 use crate::shard::Effect;
 
 impl ClusterModel {
     /// Learns from the messages sent which request has which ID, and which members were asked.
-    pub(super) fn bind(&mut self, turn: &mut Turn<'_>, effect: &Effect) {
-        let Effect::Send(to, Frame { message, request, slot, .. }) = effect else { return };
+    pub(super) fn bind(&mut self, turn: &mut Turn<'_>, effect: &Effect) -> Checked {
+        let Effect::Send(to, Frame { message, request, slot, .. }) = effect else { return Ok(()) };
         let (to, id) = (to.0, *request);
         match message {
+            _ if is_probe(message) => {}
+            Payload::Copy(message) => return self.follow_copy_message(turn, to, id, message),
             Payload::Peer(PeerMessage::Fetch(fetch)) => {
                 let mine = |seek: &&mut Seek| {
                     seek.id == Some(id) || seek.id.is_none() && seek.put.key == fetch.key
                 };
                 if let Some(seek) = turn.model.seeks.iter_mut().rev().find(mine) {
                     seek.id = Some(id);
-                    return;
+                    return Ok(());
                 }
                 let unbound =
                     |get: &&mut Get| get.id == Some(id) || get.id.is_none() && get.key == fetch.key;
@@ -57,6 +60,8 @@ impl ClusterModel {
                     put.standing.insert(to, kept.owed_to.0);
                 }
             }
+            Payload::Request(Request::Put(write))
+                if turn.model.routed_place(write.put.operation).is_some() => {}
             Payload::Request(_) => {
                 if let Some(sent) = turn.model.forwards.iter_mut().rev().find(|f| f.id.is_none()) {
                     sent.id = Some(id);
@@ -66,6 +71,9 @@ impl ClusterModel {
                 turn.model.fold_requests.insert((to, slot.number()), id);
             }
             Payload::Peer(PeerMessage::Ask(ask)) => {
+                let is_new =
+                    turn.model.last_nonces.insert(slot.number(), ask.nonce) != Some(ask.nonce);
+                self.counts.resumed_exchanges += u64::from(is_new && ask.after.is_some());
                 let exchange = Exchange {
                     peer: to,
                     slot: slot.number(),
@@ -92,6 +100,7 @@ impl ClusterModel {
             }
             _ => {}
         }
+        Ok(())
     }
 
     /// Checks that a shard's answers and messages are those of the reference.
@@ -106,7 +115,9 @@ impl ClusterModel {
                 return verdicts
                     .try_for_each(|(of, verdict)| turn.model.check_verdict(of.bits(), *verdict));
             }
-            Effect::Replies(..) => return Err("replies to batched commands".to_owned()),
+            Effect::Replies(origin, replies) => {
+                return self.check_replies(&mut turn.model, ReplyTo::Client(origin.batch), replies);
+            }
             Effect::Notify(_) => return Err("a keyspace notification".to_owned()),
             Effect::Step(..) => return Err("a step of a transaction".to_owned()),
             Effect::Retired(old, new) => return Err(format!("{old} is given up for {new}")),
@@ -150,6 +161,9 @@ impl ClusterModel {
                     || turn.clocks.get(&slot).is_none_or(|before| *before == body);
                 check(right, || format!("it asks with a clock that is not its own: {}", ask.clock))
             }
+            Payload::Batched(message) => {
+                self.check_batched_message(turn, to, frame.request, message)
+            }
             Payload::Peer(PeerMessage::Page(page)) => self.paged(turn, slot, page),
             Payload::Peer(PeerMessage::Closing(body)) => {
                 self.check_report(&mut turn.model, (to, slot, frame.request), body)
@@ -181,8 +195,11 @@ impl ClusterModel {
                 check(turn.model.now.hints.contains(&hint), || {
                     format!("no hint of its: {hint:?}")
                 })?;
-                let until = turn.now + self.config.hint_timeout;
-                turn.model.deliveries.insert(frame.request, (to, hint, until));
+                let deadline = turn.now + self.config.hint_timeout;
+                let is_offered = turn.model.offers.values().any(|it| it.frame == *frame);
+                turn.model
+                    .deliveries
+                    .insert(frame.request, Delivery { hint, deadline, is_offered });
                 Ok(())
             }
             // An entry too large for a page is sent value by value.
@@ -264,6 +281,10 @@ impl ClusterModel {
         {
             let forward = turn.model.forwards.remove(at);
             return self.relayed(turn, &forward, message);
+        }
+        if let Some(at) = turn.model.routed.iter().position(|write| write.reply_to == reply_to) {
+            let write = turn.model.routed.remove(at);
+            return self.routed_answered(turn, &write, message);
         }
         match message {
             Response::Failure(failure) => {
@@ -453,8 +474,13 @@ impl ClusterModel {
         for (member, key, change) in std::mem::take(&mut turn.repairs) {
             if member == turn.at.0 {
                 self.counts.own_repairs += 1;
-                let slot = Token::of(&key).slot().number();
-                if !turn.model.refuses(slot, &place(&key), &change, StoreReason::Repair) {
+                let slot = Token::of(&key).slot();
+                // A copy that is catching up may have been read again, and then lacks less.
+                let clock = dots(turn.shard.store().clock(slot));
+                let is_made = judged || change.dots().iter().all(|dot| clock.has(*dot));
+                let slot = slot.number();
+                if is_made && !turn.model.refuses(slot, &place(&key), &change, StoreReason::Repair)
+                {
                     turn.model.slot(slot).apply(&place(&key), &change);
                 }
             } else {

@@ -55,6 +55,7 @@ impl ClusterModel {
         if let Some(known) = known.filter(|known| known.key == key && known.first == first) {
             known.last = change.clone();
         }
+        turn.model.coordinated.push((key, change.clone()));
         turn.model.slot(slot).apply(&place, &change);
         turn.model.puts[at].context = turn.model.slot(slot).context_after(&place, dot, &context);
         turn.model.puts[at].siblings = turn.model.slot(slot).entry(&place).values.len();

@@ -4,8 +4,9 @@
 //! each dot, and entries and logs are plain maps. It shares no code with `causality`, so a mistake
 //! would have to be made twice to go unnoticed.
 //!
-//! Like the store, it does two things that causality does not require: it sends pages instead of
-//! one answer, and a raised low-water mark trims the delete log.
+//! Like the store, it does three things that causality does not require: it sends pages instead of
+//! one answer, the keys of a page may share a residual context, and a raised low-water mark trims
+//! the delete log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -174,6 +175,14 @@ pub(super) struct Page {
     pub(super) mark: Option<Dots>,
 }
 
+/// A residual context that all keys in the range of a page share.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct RangeContext {
+    pub(super) after: Option<Place>,
+    pub(super) last: Place,
+    pub(super) context: Dots,
+}
+
 /// One slot at one replica.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Slot {
@@ -181,11 +190,67 @@ pub(super) struct Slot {
     pub(super) entries: BTreeMap<Place, Entry>,
     pub(super) log: BTreeMap<Dot, Key>,
     pub(super) mark: Dots,
+    pub(super) ranges: Vec<RangeContext>,
+}
+
+/// What a change or a page adds to one key.
+struct Joined<'a> {
+    values: &'a Values,
+    deletes: Vec<Dot>,
+    /// The dots for the key's residual context.
+    seen: &'a Dots,
 }
 
 impl Slot {
+    /// The entry of a key as it is read. Only a stored key shows the context of its range.
     pub(super) fn entry(&self, at: &Place) -> Entry {
-        self.entries.get(at).cloned().unwrap_or_default()
+        if self.entries.contains_key(at) { self.entry_to_change(at) } else { Entry::default() }
+    }
+
+    /// The entry of a key with the context of its range, which stops late values of any key.
+    fn entry_to_change(&self, at: &Place) -> Entry {
+        let mut entry = self.entries.get(at).cloned().unwrap_or_default();
+        let has_key = |range: &&RangeContext| range.after.as_ref() < Some(at) && *at <= range.last;
+        for range in self.ranges.iter().filter(has_key) {
+            entry.residual.join(&range.context.stripped(&self.clock));
+        }
+        entry
+    }
+
+    /// Stores an entry without the dots that the clock's bases cover. An empty one is removed.
+    fn store(&mut self, at: &Place, mut entry: Entry) {
+        entry.residual = entry.residual.stripped(&self.clock);
+        if entry == Entry::default() {
+            self.entries.remove(at);
+        } else {
+            self.entries.insert(at.clone(), entry);
+        }
+    }
+
+    /// Joins what a peer knows of a key. The local values that `keeps` rejects are gone.
+    fn join_entry(&mut self, at: &Place, theirs: Joined<'_>, keeps: impl Fn(&Dot) -> bool) {
+        let before = self.entry_to_change(at);
+        let clock = self.clock.clone();
+        let mut entry = before.clone();
+        entry.values.retain(|dot, _| keeps(dot));
+        for (dot, value) in theirs.values {
+            if !self.clock.has(*dot) && !entry.residual.has(*dot) {
+                entry.values.insert(*dot, Rc::clone(value));
+            }
+            self.clock.add(*dot);
+        }
+        for dot in theirs.deletes {
+            if !self.clock.has(dot) {
+                self.log.insert(dot, at.1.clone());
+            }
+            self.clock.add(dot);
+        }
+        entry.residual.join(theirs.seen);
+        entry.residual = entry.residual.stripped(&self.clock);
+        // Otherwise a duplicate would give the key a copy of its range's context.
+        if entry != before || self.clock != clock {
+            self.store(at, entry);
+        }
     }
 
     /// The replica's answer to a read: its live dots, all that it covers, and a causally closed
@@ -227,32 +292,17 @@ impl Slot {
 
     /// Joins a change. Every replica learns of a key only in this way.
     pub(super) fn apply(&mut self, at: &Place, change: &Change) {
-        let mut entry = self.entry(at);
         let Change { values, deleted, replaced, context } = change;
-        entry.values.retain(|dot, _| !context.has(*dot) || values.contains_key(dot));
-        for (dot, value) in values {
-            if !self.clock.has(*dot) && !entry.residual.has(*dot) {
-                entry.values.insert(*dot, Rc::clone(value));
-            }
-            self.clock.add(*dot);
-        }
-        for dot in deleted.iter().chain(replaced) {
-            if !self.clock.has(*dot) {
-                self.log.insert(*dot, at.1.clone());
-            }
-            self.clock.add(*dot);
-        }
-        entry.residual.join(context);
-        self.entries.insert(at.clone(), entry);
-        self.strip(at);
+        let deletes = deleted.iter().chain(replaced).copied().collect();
+        let keeps = |dot: &Dot| !context.has(*dot) || values.contains_key(dot);
+        self.join_entry(at, Joined { values, deletes, seen: context }, keeps);
     }
 
     /// Drops dots that the clock's bases now cover, and removes an empty entry.
     pub(super) fn strip(&mut self, at: &Place) {
-        let Some(entry) = self.entries.get_mut(at) else { return };
-        entry.residual = entry.residual.stripped(&self.clock);
-        if *entry == Entry::default() {
-            self.entries.remove(at);
+        let entry = self.entry(at);
+        if entry.residual.stripped(&self.clock) != entry.residual {
+            self.store(at, entry);
         }
     }
 
@@ -282,7 +332,9 @@ impl Slot {
                 entries.insert(at, Default::default());
             }
         }
-        for (at, entry) in self.entries.iter().filter(|(at, _)| within(at)) {
+        for (at, entry) in
+            self.entries.keys().filter(|at| within(at)).map(|at| (at, self.entry(at)))
+        {
             let lacking = entry.values.iter().filter(|(dot, _)| !theirs.has(**dot));
             let lacking: Values = lacking.map(|(dot, value)| (*dot, Rc::clone(value))).collect();
             let unsettled = !entry.residual.is_empty();
@@ -303,12 +355,20 @@ impl Slot {
     }
 
     /// Joins a page. With the last page it also joins the clock that the sender had when the
-    /// exchange began.
-    pub(super) fn absorb(&mut self, page: &Page) {
+    /// exchange began. The keys of a page with at least `range_keys_min` entries share their context.
+    pub(super) fn absorb(&mut self, page: &Page, range_keys_min: usize) {
         let last = page.upto.is_none();
         // With a single page the sender's clock is adopted at once, and need not go into residual
         // contexts.
         let whole = last && page.after.is_none() && page.began == page.clock;
+        let is_free = self.ranges.iter().all(|range| Some(&range.last) <= page.after.as_ref());
+        let has_range = !whole && is_free && page.entries.len() >= range_keys_min;
+        let end = page.upto.as_ref().or(page.entries.keys().next_back()).filter(|_| has_range);
+        let range = end.map(|end| RangeContext {
+            after: page.after.clone(),
+            last: end.clone(),
+            context: page.clock.clone(),
+        });
         let mut listed: Vec<_> = page.entries.clone().into_iter().collect();
         if page.mark.is_some() {
             // An entry that a full list does not name is gone.
@@ -317,31 +377,22 @@ impl Slot {
             listed.extend(gone.map(|at| (at.clone(), Default::default())));
         }
         for (at, (dots, values, residual)) in &listed {
-            let mut entry = self.entry(at);
             let mut covered = page.clock.clone();
             covered.join(residual);
-            entry.values.retain(|dot, _| !covered.has(*dot) || dots.contains(dot));
-            for (dot, value) in values {
-                if !self.clock.has(*dot) && !entry.residual.has(*dot) {
-                    entry.values.insert(*dot, Rc::clone(value));
-                }
-                self.clock.add(*dot);
-            }
-            for (dot, key) in page.deletes.iter().filter(|(_, key)| **key == at.1) {
-                if !self.clock.has(*dot) {
-                    self.log.insert(*dot, key.clone());
-                }
-                self.clock.add(*dot);
-            }
-            entry.residual.join(if whole { residual } else { &covered });
-            self.entries.insert(at.clone(), entry);
-            self.strip(at);
+            let deletes = page.deletes.iter().filter(|(_, key)| **key == at.1);
+            let deletes = deletes.map(|(dot, _)| *dot).collect();
+            // A key without values is not stored, so it would not show the context of its range.
+            let seen = if whole || has_range && !dots.is_empty() { residual } else { &covered };
+            let keeps = |dot: &Dot| !covered.has(*dot) || dots.contains(dot);
+            self.join_entry(at, Joined { values, deletes, seen }, keeps);
         }
         if let Some(mark) = &page.mark {
             self.raise(mark);
         }
+        self.ranges.extend(range.filter(|range| !range.context.within(&self.clock)));
         if last {
             self.clock.join(&page.began);
+            self.ranges.retain(|range| !range.context.within(&self.clock));
             self.strip_all();
         }
     }
@@ -367,6 +418,7 @@ impl Slot {
     /// Forgets the single dots of retired actors.
     pub(super) fn fold(&mut self, actors: &BTreeSet<u64>) {
         self.clock.close(actors);
+        self.ranges.retain(|range| !range.context.within(&self.clock));
         // If the mark stayed as it is, it would have dots that no other replica can name.
         if self.mark.names(actors) {
             self.raise(&Dots { named: BTreeSet::new(), closed: self.clock.closed.clone() });

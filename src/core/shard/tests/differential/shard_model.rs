@@ -9,9 +9,13 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{self, Level};
 
 use super::actors::Missed;
+use super::confirmations::BatchedRead;
+use super::offers::{Download, OfferId, Offered, PieceRequest};
 use super::reference::{
-    Change, Dot, Dots, Place, ReplicaAnswer, Slot, Values, Written, join, place,
+    Change, Dot, Dots, Place, RangeContext, ReplicaAnswer, Slot, Values, Written, join, place,
 };
+use super::routing::RoutedWrite;
+use crate::shard::ShardConfig;
 use crate::storage::Batch;
 
 /// The recipient of an answer.
@@ -159,6 +163,15 @@ pub(super) struct Exchange {
     pub(super) deadline: Duration,
 }
 
+/// A hint in flight.
+#[derive(Debug)]
+pub(super) struct Delivery {
+    pub(super) hint: Hint,
+    pub(super) deadline: Duration,
+    /// Whether it was still on offer when its deadline was set. That deadline is then extended.
+    pub(super) is_offered: bool,
+}
+
 /// A client's operation, as its coordinator remembers it.
 #[derive(Debug)]
 pub(super) struct Operation {
@@ -225,8 +238,17 @@ pub(super) struct ShardModel {
     pub(super) operations: BTreeMap<u128, Operation>,
     pub(super) forwards: Vec<Forward>,
     pub(super) exchanges: BTreeMap<u64, Exchange>,
-    /// Hints in flight, with their recipient and deadline.
-    pub(super) deliveries: BTreeMap<u64, (u16, Hint, Duration)>,
+    /// The nonce of each slot's latest exchange.
+    pub(super) last_nonces: BTreeMap<u16, u64>,
+    pub(super) deliveries: BTreeMap<u64, Delivery>,
+    pub(super) routed: Vec<RoutedWrite>,
+    /// The members that have sent nothing since they were probed.
+    pub(super) probed: BTreeSet<u16>,
+    pub(super) batched_reads: Vec<BatchedRead>,
+    /// The frames that the shard offers, those that it was offered, and its requests for pieces.
+    pub(super) offers: BTreeMap<OfferId, Offered>,
+    pub(super) downloads: BTreeMap<OfferId, Download>,
+    pub(super) pieces: BTreeMap<u64, PieceRequest>,
     pub(super) owed: Vec<Owed>,
     pub(super) rounds: BTreeMap<(u16, u16), u64>,
     /// The epoch of the shard's ring, and the newest that each member is known to have.
@@ -236,6 +258,10 @@ pub(super) struct ShardModel {
     pub(super) began: bool,
     /// Slots that count for no read, and the data that they must catch up with.
     pub(super) missed: BTreeMap<u16, Missed>,
+    /// Those of these slots that have come back with dots of refused or listed actors.
+    pub(super) possibly_stale: BTreeSet<u16>,
+    /// Every write that was coordinated in this process.
+    pub(super) coordinated: Vec<(Key, Change)>,
     /// The last request about retired actors to each peer, by class.
     pub(super) fold_requests: BTreeMap<(u16, u16), u64>,
     /// The shard's dots of retired actors when a member asked for them, by member, class and
@@ -275,7 +301,11 @@ impl ShardModel {
             put.standing.remove(&member);
         }
         self.exchanges.retain(|_, exchange| exchange.peer != member);
-        self.deliveries.retain(|_, (to, _, _)| *to != member);
+        self.deliveries.retain(|_, delivery| delivery.hint.owed_to != member);
+        self.probed.remove(&member);
+        self.offers.retain(|offer, _| offer.member != member);
+        self.downloads.retain(|offer, _| offer.member != member);
+        self.pieces.retain(|_, piece| piece.offer.member != member);
     }
 
     /// Stops waiting for a member's answer to one request.
@@ -290,21 +320,36 @@ impl ShardModel {
             put.standing.remove(&member);
         }
         self.exchanges.retain(|other, exchange| *other != id || exchange.peer != member);
-        if self.deliveries.get(&id).is_some_and(|(to, _, _)| *to == member) {
+        if self.deliveries.get(&id).is_some_and(|delivery| delivery.hint.owed_to == member) {
             self.deliveries.remove(&id);
         }
     }
 
     /// Stops waiting for late answers.
-    pub(super) fn tick(&mut self, now: Duration) {
+    pub(super) fn tick(&mut self, now: Duration, config: &ShardConfig) {
         for get in self.gets.iter_mut().filter(|get| get.deadline <= now) {
             get.asked.clear();
         }
         for seek in self.seeks.iter_mut().filter(|seek| seek.until <= now) {
             seek.asked.clear();
         }
+        let late = self.pieces.iter().filter(|(_, piece)| piece.deadline <= now);
+        for request in Vec::from_iter(late.map(|(request, _)| *request)) {
+            self.lose_piece(request);
+        }
+        for (id, exchange) in self.exchanges.iter_mut().filter(|(_, it)| it.deadline <= now) {
+            if self.downloads.values().any(|download| download.frame.request == *id) {
+                exchange.deadline = now + config.ask_timeout;
+            }
+        }
         self.exchanges.retain(|_, exchange| exchange.deadline > now);
-        self.deliveries.retain(|_, (_, _, deadline)| *deadline > now);
+        for (id, delivery) in &mut self.deliveries {
+            if delivery.deadline <= now && delivery.is_offered {
+                delivery.deadline = now + config.hint_timeout;
+                delivery.is_offered = self.offers.values().any(|it| it.frame.request == *id);
+            }
+        }
+        self.deliveries.retain(|_, delivery| delivery.deadline > now);
     }
 
     /// All batches up to this one are durable.
@@ -352,10 +397,10 @@ impl ShardModel {
                 }
             }
         }
-        if self.deliveries.get(&id).is_none_or(|(to, _, _)| *to != from) {
+        if self.deliveries.get(&id).is_none_or(|delivery| delivery.hint.owed_to != from) {
             return false;
         }
-        let Some((_, hint, _)) = self.deliveries.remove(&id) else { return false };
+        let Some(Delivery { hint, .. }) = self.deliveries.remove(&id) else { return false };
         let at = self.now.hints.iter().position(|kept| *kept == hint);
         at.map(|at| self.now.hints.remove(at)).is_some()
     }
@@ -468,6 +513,15 @@ pub(super) fn change(delta: &causality::Delta<Value>) -> Change {
         deleted: delta.deleted.map(dot),
         replaced: delta.replaced.iter().copied().map(dot).collect(),
         context: dots(&delta.context),
+    }
+}
+
+pub(super) fn range_context(range: &crate::storage::RangeContext) -> RangeContext {
+    let place = |(_, key): &crate::storage::Position| place(key);
+    RangeContext {
+        after: range.after.as_ref().map(place),
+        last: place(&range.last),
+        context: dots(&range.context),
     }
 }
 
