@@ -1,4 +1,7 @@
 //! The fast path has the same effects as the slow path: the same histories run on both.
+//!
+//! They run the newest protocol. Commands, renewals and half of the writes are routed, except in the
+//! histories whose bucket has `--coordinator any`.
 
 use std::time::Duration;
 
@@ -6,7 +9,7 @@ use bytes::Bytes;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::{BucketPolicy, Epoch, Token};
+use ringdove_protocol::ring::{BucketPolicy, CoordinatorChoice, Epoch, Token};
 use ringdove_protocol::testing::histories;
 use ringdove_protocol::types::{Content, DataType};
 use ringdove_protocol::wire::{
@@ -59,15 +62,36 @@ fn commands(rng: &mut ChaCha8Rng, level: Level) -> Commands {
     Commands::new((0..count).map(|_| command()).collect(), level, "ann")
 }
 
-/// The messages and replies of a history, and how many of its frames took the fast path.
-fn history(seed: u64) -> (Vec<String>, u64) {
+/// How often the fast path was taken.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct FastCounts {
+    /// Frames of any kind.
+    frames: u64,
+    /// Routed writes that the client's node has coordinated, as their preferred replica.
+    routed_here: u64,
+    /// Routed writes that a replica has forwarded to the preferred one.
+    routed_on: u64,
+    /// Writes for the preferred replica that the client's node has coordinated because of
+    /// `--coordinator any`.
+    unrouted: u64,
+}
+
+impl FastCounts {
+    fn plus(self, other: Self) -> Self {
+        FastCounts {
+            frames: self.frames + other.frames,
+            routed_here: self.routed_here + other.routed_here,
+            routed_on: self.routed_on + other.routed_on,
+            unrouted: self.unrouted + other.unrouted,
+        }
+    }
+}
+
+/// The messages and replies of a history, and how often it took the fast path.
+fn history(seed: u64) -> (Vec<String>, FastCounts) {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let (has_commands, seed) = (seed >= WITH_COMMANDS, seed % WITH_COMMANDS);
-    let mut plan = Plan {
-        nodes: 4,
-        protocol: ringdove_protocol::ring::Feature::Serial.protocol(),
-        ..Plan::default()
-    };
+    let mut plan = Plan { nodes: 4, ..Plan::default() };
     plan.config.anti_entropy_interval = Duration::from_secs(3);
     let has_zones = seed >= FIRST_SEED_WITH_ZONES;
     if has_zones {
@@ -78,6 +102,10 @@ fn history(seed: u64) -> (Vec<String>, u64) {
         plan.zones = ["a", "b", "a", "b", "a", "b"].map(str::to_owned).to_vec();
     }
     let nodes = plan.nodes;
+    let is_routing = seed % 7 != 6;
+    if !is_routing {
+        plan.coordinator = CoordinatorChoice::Any;
+    }
     if seed % 3 == 2 {
         let (read_level, write_level, ttl_ms) = (Level::One, Level::All, Some(5_000));
         let policy = BucketPolicy::default().changed(|it| {
@@ -89,6 +117,12 @@ fn history(seed: u64) -> (Vec<String>, u64) {
         plan.policies.set(&"def*".parse().expect("a prefix"), Some(policy));
     }
     let mut cluster = Cluster::new(plan);
+    // A real node takes its keys back with a handover when it restarts. Its routed writes then avoid
+    // the fast path until it has caught up, so only some histories do that.
+    if seed % 3 == 1 {
+        cluster.returning = cluster.nodes().collect();
+    }
+    let mut counts = FastCounts::default();
     let mut contexts = std::collections::BTreeMap::new();
     let mut steps = STEPS.iter().cycle().take(if seed % 2 == 1 { usize::MAX } else { 0 });
     for request in 1..400 {
@@ -148,10 +182,19 @@ fn history(seed: u64) -> (Vec<String>, u64) {
         let [local, available] = [(); 2].map(|()| has_zones && rng.random_bool(0.5));
         let message =
             message.with_options(Options::NONE.with_local(local).with_available(available));
-        let options = message.options().with_by_policy(request % 2 == 0);
+        let is_routed = matches!(message, Request::Put(_)) && rng.random_bool(0.5);
+        let options = message.options().with_by_policy(request % 2 == 0).with_routed(is_routed);
         let message = message.with_options(options.with_no_default_ttl(request % 5 == 0));
         let frame = Frame { slot: token.slot(), epoch: Epoch(1), request, token, message };
+        let before = cluster.shard(node, token.slot()).metrics();
         cluster.client(node, frame);
+        let after = cluster.shard(node, token.slot()).metrics();
+        if is_routed && level != Level::One && after.fast > before.fast {
+            let is_replica = cluster.view(node).is_replica(token.slot());
+            let here = if is_routing { &mut counts.routed_here } else { &mut counts.unrouted };
+            *here += after.puts - before.puts;
+            counts.routed_on += u64::from(is_replica && after.forwards > before.forwards);
+        }
         match rng.random_range(0..60) {
             0 => drop(cluster.cut.insert((node, rng.random_range(1..=nodes)))),
             1 => drop(cluster.held.insert((node, rng.random_range(1..=nodes)))),
@@ -186,16 +229,17 @@ fn history(seed: u64) -> (Vec<String>, u64) {
     cluster.heal();
     cluster.settle();
     let slot = Token::of(&Key::new("default", b"k").expect("a key")).slot();
-    let fast = cluster.nodes().map(|node| cluster.shard(node, slot).metrics().fast).sum();
+    counts.frames = cluster.nodes().map(|node| cluster.shard(node, slot).metrics().fast).sum();
+    assert!(is_routing || counts.routed_on == 0, "seed {seed} routes with `--coordinator any`");
     let is_relayed = cluster.trace.iter().any(|line| line.contains(" Relayed "));
     assert!(is_relayed || seed < FIRST_SEED_WITH_RELAYS, "seed {seed} uses no relay");
     let has_batches = cluster.trace.iter().any(|line| line.contains(" WriteBatch "));
     assert!(has_batches || !has_commands, "seed {seed} replicates no command");
-    (cluster.trace, fast)
+    (cluster.trace, counts)
 }
 
-/// Plays a history on both paths and compares them. Returns how many frames took the fast path.
-fn on_both_paths(seed: u64) -> u64 {
+/// Plays a history on both paths and compares them. Returns how often it took the fast path.
+fn on_both_paths(seed: u64) -> FastCounts {
     let fast = history(seed);
     SLOW_PATH_ONLY.set(true);
     let slow = history(seed);
@@ -209,7 +253,8 @@ fn on_both_paths(seed: u64) -> u64 {
             &slow.0[near]
         );
     }
-    assert_eq!((fast.0.len(), slow.1), (slow.0.len(), 0), "seed {seed}");
+    assert_eq!(fast.0.len(), slow.0.len(), "seed {seed}");
+    assert_eq!(slow.1, FastCounts::default(), "seed {seed}");
     fast.1
 }
 
@@ -227,10 +272,15 @@ fn the_fast_path_and_the_slow_path_do_the_same() {
     // A history with commands takes much longer. Those with odd seeds also change the ring.
     let is_played = |seed: &u64| histories::all() || seed % 1_000 == 1;
     let seeds = seeds.clone().chain(seeds.filter(is_played).map(|seed| seed + WITH_COMMANDS));
-    let play = |first| seeds.clone().skip(first).step_by(THREADS).map(on_both_paths).sum::<u64>();
-    let fast: u64 = std::thread::scope(|scope| {
+    let play = |first| {
+        let played = seeds.clone().skip(first).step_by(THREADS).map(on_both_paths);
+        played.fold(FastCounts::default(), FastCounts::plus)
+    };
+    let fast = std::thread::scope(|scope| {
         let threads: [_; THREADS] = std::array::from_fn(|first| scope.spawn(move || play(first)));
-        threads.into_iter().map(|thread| thread.join().expect("both paths did the same")).sum()
+        let played = threads.map(|thread| thread.join().expect("both paths did the same"));
+        played.into_iter().fold(FastCounts::default(), FastCounts::plus)
     });
-    assert!(fast > 500, "{fast} frames took the fast path");
+    assert!(fast.frames > 500, "{fast:?}");
+    assert!(fast.routed_here > 5 && fast.routed_on > 5 && fast.unrouted > 5, "{fast:?}");
 }
