@@ -6,7 +6,6 @@
 //! differently, or it guards nothing.
 
 mod batches;
-mod chaos;
 mod cluster;
 mod commands;
 mod cost;
