@@ -1,6 +1,6 @@
 //! Shards in one thread, which serve requests as that many nodes would. Requests and frames
 //! travel as bytes, and every request must get a reply. There are no sockets, and the disks are in
-//! memory.
+//! memory. The cluster runs the newest protocol, with the default policies.
 //!
 //! Requests are encoded before they are served, so only [`Nodes::serve`] needs to be measured.
 //!
@@ -47,8 +47,10 @@ pub struct Nodes {
 /// A kind of request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Writes.
+    /// Plain writes, which any replica coordinates.
     Put,
+    /// Writes that go to the preferred replica of their key, as a Redis `SET` does.
+    RoutedPut,
     /// Reads, at quorum.
     Get,
 }
@@ -56,7 +58,7 @@ pub enum Kind {
 impl Nodes {
     /// So many nodes with this many keys, each with a value of so many bytes.
     pub fn new(count: u16, keys: u32, value_bytes: usize) -> Self {
-        let ring = Arc::new(rings::ring_of((1..=count).map(rings::member)));
+        let ring = Arc::new(rings::ring_of((1..=count).map(rings::member)).with_all_features());
         let start = |number: u16| {
             let index = IndexOptions { is_on_disk: true, memory: 0, ..IndexOptions::IN_MEMORY };
             let options = Options { index, ..Options::default() };
@@ -96,7 +98,7 @@ impl Nodes {
         };
         // Every key is written once beforehand, because the first write of a slot or of an actor
         // takes the slow path.
-        nodes.write_all();
+        nodes.write_all(Kind::Put);
         // After an eviction a slot has to consider its runs, which is the more costly case. Nothing is
         // evicted later, so the second writes bring every key back into the cache for good.
         for shard in &mut nodes.shards {
@@ -106,14 +108,22 @@ impl Nodes {
             }
             shard.store_mut().set_index_memory(u64::MAX);
         }
-        nodes.write_all();
+        nodes.write_all(Kind::Put);
         nodes
     }
 
-    fn write_all(&mut self) {
+    /// Prepares the nodes for measuring a kind of request.
+    pub fn warm_up(&mut self, kind: Kind) {
+        // Routed writes have other coordinators, whose first write to a slot takes the slow path.
+        if kind == Kind::RoutedPut {
+            self.write_all(kind);
+        }
+    }
+
+    fn write_all(&mut self, kind: Kind) {
         let keys = self.keys;
         for first in (0..keys).step_by(BATCH) {
-            self.write_batch(Kind::Put, |place, _| (first + place) % keys);
+            self.write_batch(kind, |place, _| (first + place) % keys);
             self.serve();
         }
     }
@@ -291,7 +301,7 @@ fn write_request(out: &mut Vec<u8>, kind: Kind, number: u32, (request, value): (
     let (level, timeout_ms, forwarded) = (Level::Quorum, 5_000, false);
     let token = Token::of(&key);
     let message = match kind {
-        Kind::Put => Request::from(Put {
+        Kind::Put | Kind::RoutedPut => Request::from(Put {
             key,
             value: Some(value.to_vec().into()),
             basis: Basis::Overwrite,
@@ -307,6 +317,7 @@ fn write_request(out: &mut Vec<u8>, kind: Kind, number: u32, (request, value): (
             Request::from(Get { key, floor: Vec::new().into(), level, timeout_ms, forwarded })
         }
     };
+    let message = message.with_options(wire::Options::NONE.with_routed(kind == Kind::RoutedPut));
     let frame = Frame { slot: token.slot(), epoch: Epoch(0), request, token, message };
     wire::encode(&frame, out).expect("it fits into a frame");
 }

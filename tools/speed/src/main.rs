@@ -1,5 +1,5 @@
-//! Prints what a request costs in the shards of all nodes together: `ringdove-speed [put|get|both]
-//! [KEYS] [BATCHES] [NODES]`.
+//! Prints what a request costs in the shards of all nodes together:
+//! `ringdove-speed [put|get|both|routed] [KEYS] [BATCHES] [NODES]`.
 
 use std::time::{Duration, Instant};
 
@@ -13,8 +13,9 @@ fn main() -> Result<(), String> {
     let kinds = match args.first().map(String::as_str) {
         Some("put") => vec![Kind::Put],
         Some("get") => vec![Kind::Get],
+        Some("routed") => vec![Kind::RoutedPut],
         Some("both") | None => vec![Kind::Put, Kind::Get],
-        Some(other) => return Err(format!("{other:?} is neither put nor get nor both")),
+        Some(other) => return Err(format!("{other:?} is not put, get, both or routed")),
     };
     let number = |place: usize, otherwise: u32| match args.get(place).map(|text| text.parse()) {
         None => Ok(otherwise),
@@ -35,6 +36,7 @@ fn main() -> Result<(), String> {
 }
 
 fn measure(nodes: &mut Nodes, kind: Kind, keys: u32, batches: u32) -> String {
+    nodes.warm_up(kind);
     let (mut took, mut allocations, before) = (Duration::ZERO, 0, nodes.metrics());
     let reference = reference();
     for _ in 0..batches {
