@@ -15,6 +15,7 @@ use ringdove_protocol::wire::{
 
 use super::scripts::is_script;
 use super::table::{Footprint, find};
+use super::unsupported::NOT_SUPPORTED;
 use super::{command_flags, connection, unsupported};
 use crate::resp::interpreter::{Program, ScriptValue};
 use crate::resp::parse::Arguments;
@@ -184,7 +185,7 @@ fn plan(
     }
     let plan = translate(settings, arguments).map_err(|reply| {
         let is_refused = footprint.keys(arguments).any(|key| settings.key(key).is_err())
-            || matches!(&reply, Reply::Error(line) if line.contains(" is not supported: "));
+            || matches!(&reply, Reply::Error(line) if line.contains(NOT_SUPPORTED));
         let value = ScriptValue::of(reply);
         if is_refused { refusal(value) } else { value }
     })?;

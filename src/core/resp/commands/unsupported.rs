@@ -76,7 +76,7 @@ const SERIAL_REASONS: [(&str, &str); 2] = [
 ];
 
 /// What follows a command's name in the error that refuses it.
-const NOT_SUPPORTED: &str = " is not supported: ";
+pub(super) const NOT_SUPPORTED: &str = " is not supported: ";
 /// The way out if only the client was told more.
 const SEE_MANUAL: &str =
     "see the error that the program got, and the manual's page on Redis clients";
