@@ -126,7 +126,9 @@ fn abort_half_way(net: &mut Net, full: usize) {
     net.run(10.0);
     let machine = net.nodes[full].machine.as_mut().expect("it runs");
     machine.set_disk_space(Some(DiskSpace { used_kib: 600 << 10, room_kib: 0 }));
-    net.run(10.0);
+    // Far less than a cycle of probes, so that no member hears of it by chance.
+    net.run(0.02);
+    assert!((0..5).all(|place| finding(net, place, "no-room").is_some()));
     change(net, 0, &[ProposedChange::Abort]).expect("decided");
     settle(net, 0);
     assert!(ring(net, 0).partitions.iter().all(|at| at.origin.is_empty()));

@@ -85,6 +85,8 @@ pub(super) struct Detector {
     witnesses: Vec<MemberNumber>,
     /// How many witnesses have not been sent the latest positions.
     outdated_witnesses: usize,
+    /// Whether the members were last told that this node has no room for further partitions.
+    has_told_no_room: bool,
     pub(super) seq: u64,
     pending: BTreeMap<u64, PendingProbe>,
     /// Probes on behalf of other members, by sequence number. `inquiry` limits how many there are.
@@ -110,6 +112,7 @@ impl Detector {
             next_witness: now,
             witnesses: Vec::new(),
             outdated_witnesses: 0,
+            has_told_no_room: false,
             seq: 0,
             pending: BTreeMap::new(),
             relayed: BTreeMap::new(),
@@ -285,8 +288,27 @@ impl Membership {
                 self.call(now, witness, effects);
             }
         }
+        self.tell_room(now, effects);
         self.gossip(now, effects);
         self.compare_again(now, effects);
+    }
+
+    fn must_tell_room(&self) -> bool {
+        self.lacks_room(self.me) != self.detector.has_told_no_room
+    }
+
+    /// Sends all members a heartbeat when this node has run out of room, or has room again.
+    ///
+    /// The leader decides an abort or a join by that. With the regular probes alone, `doctor` at
+    /// another member could advise them long before the leader knows why.
+    fn tell_room(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if !self.must_tell_room() {
+            return;
+        }
+        self.detector.has_told_no_room = self.lacks_room(self.me);
+        for member in Vec::from_iter(self.others.keys().copied().filter(|it| self.is_up(*it))) {
+            self.call(now, member, effects);
+        }
     }
 
     /// When [`Membership::tick`] has something to do; `None` when alone.
@@ -304,6 +326,7 @@ impl Membership {
             .rumours_due()
             .into_iter()
             .chain(witness)
+            .chain(self.must_tell_room().then_some(Now::ZERO))
             .chain(next)
             .chain(self.details_due())
             .chain(self.next_comparison())
