@@ -191,7 +191,7 @@ pub(super) fn check_preconditions(
             let name = members.ring.member(*number).map_or("?", |member| member.name.as_str());
             return Err(RingRequest::Change.refused(
                 format!("{name} answers, so its data is not lost"),
-                "remove it without --lost, or stop it for good first",
+                "remove it without --lost, or stop it for good and wait until it is seen as down",
             ));
         }
     }
