@@ -98,7 +98,7 @@ fn usage(error: &clap::Error) -> Exit {
         .iter()
         .any(|it| matches!(&it[..], "-ojson" | "--output=json" | "-o=json"))
         || words.windows(2).any(|it| matches!(&it[0][..], "-o" | "--output") && it[1] == "json")
-        || std::env::var("RINGDOVE_OUTPUT").is_ok_and(|value| value == "json");
+        || process::environment::variable("RINGDOVE_OUTPUT").is_some_and(|value| value == "json");
     if error.use_stderr() && wants_json {
         // The first paragraph is the error itself. It spans several lines if it lists missing
         // arguments.

@@ -84,11 +84,11 @@ struct File {
     #[serde(rename = "tls-key")]
     tls_key: Option<PathBuf>,
     pages: Option<PathBuf>,
-    #[serde(rename = "hold-protocol")]
+    #[serde(rename = "hold-protocol", default, deserialize_with = "switch")]
     hold_protocol: Option<bool>,
-    #[serde(rename = "replace-by-name")]
+    #[serde(rename = "replace-by-name", default, deserialize_with = "switch")]
     replace_by_name: Option<bool>,
-    #[serde(rename = "no-console")]
+    #[serde(rename = "no-console", default, deserialize_with = "switch")]
     no_console: Option<bool>,
     #[serde(default)]
     limits: FileLimits,
@@ -240,6 +240,16 @@ fn shards<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u16>, D::
     shard_count(&number.to_string()).map(Some).map_err(D::Error::custom)
 }
 
+fn switch<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<bool>, D::Error> {
+    let word = match toml::Value::deserialize(deserializer)? {
+        toml::Value::Boolean(is_on) => return Ok(Some(is_on)),
+        toml::Value::String(word) => word,
+        toml::Value::Integer(number) => number.to_string(),
+        _ => return Err(D::Error::custom("true or false is needed")),
+    };
+    ringdove_protocol::switch::parse(&word).map(Some).map_err(D::Error::custom)
+}
+
 fn limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
     match u64::try_from(i64::deserialize(deserializer)?) {
         Ok(most @ 1..) => Ok(Some(most)),
@@ -341,6 +351,16 @@ mod tests {
     }
 
     #[test]
+    fn a_switch_in_a_file_may_be_any_of_the_usual_words() {
+        let file = "hold-protocol = \"Yes\"\r\nreplace-by-name = \"false\"\r\nno-console = 1\r\n";
+        let read = settings(&[], file).expect("well formed");
+        assert_eq!(
+            [read.hold_protocol, read.replace_by_name, read.no_console],
+            [true, false, true]
+        );
+    }
+
+    #[test]
     fn a_tilde_in_a_path_is_the_home_directory() {
         let home = std::env::home_dir().expect("tests run at home");
         let read = settings(&["--pages=~/p"], "data = \"~/rd\"\r\n").expect("well formed");
@@ -366,6 +386,7 @@ mod tests {
             ("[limits]\n\nbytes = 3", "line 3: unknown field `bytes`"),
             ("name = 7", "line 1: invalid type: integer `7`, expected a string"),
             ("\n\nseeds = \"a:1\"", "line 3: invalid type: string \"a:1\", expected a sequence"),
+            ("\nno-console = \"never\"", "line 2: \"never\" is neither true nor false"),
             ("expect = 0", "line 1: a number from 1 to 256 is needed"),
             ("copies = 8", "line 1: a number from 1 to 7 is needed"),
             ("zone = \"z\"\nshards = 3", "line 2: a power of two from 1 to 64 is needed"),

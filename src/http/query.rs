@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use ringdove_protocol::switch;
 use ringdove_protocol::wire::{Conditions, Consistency, Level, WAIT_MS_MAX};
 
 use super::percent;
@@ -61,12 +62,12 @@ impl Query {
         self.take(name).map(String::into_bytes).or_else(|| self.keys.remove(name))
     }
 
-    /// Takes a boolean parameter. It is true if it is present, unless its value is `false` or `0`.
+    /// Takes a boolean parameter. Its name alone turns it on.
     pub(crate) fn switch(&mut self, name: &str) -> Result<bool, Problem> {
         match self.take(name).as_deref() {
-            None | Some("false" | "0") => Ok(false),
-            Some("" | "true" | "1") => Ok(true),
-            Some(other) => Err(wrong(name, &format!("{other:?} is neither true nor false"))),
+            None => Ok(false),
+            Some("") => Ok(true),
+            Some(word) => switch::parse(word).map_err(|why| wrong(name, &why)),
         }
     }
 
@@ -196,6 +197,8 @@ mod tests {
         assert_eq!((read.timeout(), read.number("limit", 100)), (Ok(90_000), Ok(7)));
         assert_eq!(read.end(), Ok(()));
         assert_eq!(query("").timeout(), Ok(0));
+        let mut spelled = query("local=True&available=no%0D");
+        assert_eq!((spelled.switch("local"), spelled.switch("available")), (Ok(true), Ok(false)));
     }
 
     #[test]

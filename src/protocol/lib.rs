@@ -11,6 +11,7 @@ pub mod key;
 pub mod pack;
 pub mod rules;
 pub mod shell;
+pub mod switch;
 pub mod timeouts;
 
 pub mod causality;

@@ -48,6 +48,7 @@ mod typed;
 #[cfg(target_os = "linux")]
 mod unix;
 mod upgrades;
+mod variables;
 mod watch;
 
 use std::path::Path;

@@ -190,6 +190,8 @@ fn a_refusal_says_how_to_go_on_and_each_front_takes_that_advice() {
     }
     let released = ["read", "quorum", "write", "quorum", "strict", "no"].map(Reply::bulk);
     assert_eq!(redis.ask("RD.LEVEL"), Reply::Array(released.into()));
+    assert!(redis.ask("RD.LEVEL AVAILABLE never").text().contains("neither true nor false"));
+    assert_eq!(redis.ask("RD.LEVEL STRICT False").field("strict").text(), "no");
     assert_eq!(redis.ask("RD.LEVEL AVAILABLE yes").field("available").text(), "yes");
     assert_eq!([redis.ask("SET r w").text(), redis.ask("GET r").text()], ["OK", "w"]);
 

@@ -7,7 +7,7 @@ use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
 /// Each part, and what it may use.
-const LAYERS: [(&str, &str); 28] = [
+const LAYERS: [(&str, &str); 29] = [
     ("checksum", ""),
     ("fields", ""),
     ("key", ""),
@@ -15,13 +15,14 @@ const LAYERS: [(&str, &str); 28] = [
     ("rules", ""),
     ("rt", ""),
     ("shell", ""),
+    ("switch", ""),
     ("text", ""),
     ("timeouts", ""),
     ("causality", "fields key pack rules"),
     ("ring", "fields key pack rules causality"),
     ("types", "fields key pack rules causality ring"),
     ("wire", "checksum fields key pack rules causality ring types"),
-    ("resp", "fields key pack rules causality ring types wire"),
+    ("resp", "fields key pack rules switch causality ring types wire"),
     ("lua", "wire resp"),
     ("storage", "checksum fields key pack rules causality ring types"),
     ("expiry", "key rules causality ring wire"),
@@ -33,14 +34,14 @@ const LAYERS: [(&str, &str); 28] = [
     ("client", "fields key pack rules causality ring types wire rt security dial timeouts"),
     ("merge", "wire text"),
     ("render", "units fields key pack rules causality ring types wire storage client merge"),
-    ("http", "key causality ring types wire client render security text"),
+    ("http", "key switch causality ring types wire client render security text"),
     (
         "server",
         "fields key pack rules causality ring types wire resp lua storage shard control render http rt security dial text timeouts",
     ),
     (
         "cli",
-        "fields key pack rules causality ring types wire resp storage units render merge server client rt security dial text timeouts",
+        "fields key pack rules switch causality ring types wire resp storage units render merge server client rt security dial text timeouts",
     ),
 ];
 

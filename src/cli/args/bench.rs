@@ -109,7 +109,7 @@ pub(crate) struct BenchArgs {
         long,
         env = "RINGDOVE_BENCH_ENDPOINTS_ONLY",
         hide_env = true,
-        value_parser = switch()
+        value_parser = switch
     )]
     pub endpoints_only: bool,
     /// Duration in seconds

@@ -159,7 +159,7 @@ pub(crate) struct StartArgs {
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "yes",
-        value_parser = switch()
+        value_parser = switch
     )]
     pub hold_protocol: Option<bool>,
     /// If this node is new, replace the member of its name at any address, once that has been down
@@ -173,7 +173,7 @@ pub(crate) struct StartArgs {
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "yes",
-        value_parser = switch()
+        value_parser = switch
     )]
     pub replace_by_name: Option<bool>,
     /// Do not serve the browser console at /console
@@ -186,7 +186,7 @@ pub(crate) struct StartArgs {
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "yes",
-        value_parser = switch()
+        value_parser = switch
     )]
     pub no_console: Option<bool>,
     /// The data was restored from a backup, or partly lost: rejoin with a new node ID, and keep the
@@ -277,7 +277,7 @@ seconds until that disk is full, if the log grows as in the last hour.";
 #[command(after_help = STATUS_EXAMPLES)]
 pub(crate) struct StatusArgs {
     /// Exit with 8 unless the cluster is healthy
-    #[arg(long, env = "RINGDOVE_CHECK", hide_env = true, value_parser = switch())]
+    #[arg(long, env = "RINGDOVE_CHECK", hide_env = true, value_parser = switch)]
     pub check: bool,
     /// Wait until each endpoint reports the same healthy cluster, and ask again for this long; exit
     /// with 8 if one does not, or with 6 if one cannot be reached
@@ -356,14 +356,14 @@ pub(crate) struct DemoArgs {
     )]
     pub nodes: u16,
     /// Show a conflict and its resolution, step by step
-    #[arg(long, env = "RINGDOVE_DEMO_TOUR", hide_env = true, value_parser = switch())]
+    #[arg(long, env = "RINGDOVE_DEMO_TOUR", hide_env = true, value_parser = switch)]
     pub tour: bool,
     /// Exit with 1 if a command of the script failed
-    #[arg(long, env = "RINGDOVE_DEMO_STRICT", hide_env = true, value_parser = switch())]
+    #[arg(long, env = "RINGDOVE_DEMO_STRICT", hide_env = true, value_parser = switch)]
     pub strict: bool,
     /// Put the nodes into two zones, and serve the browser console instead of a prompt
     #[cfg(feature = "http")]
-    #[arg(long, env = "RINGDOVE_DEMO_WEB", hide_env = true, value_parser = switch())]
+    #[arg(long, env = "RINGDOVE_DEMO_WEB", hide_env = true, value_parser = switch)]
     pub web: bool,
     /// The address of the console with --web [default: 127.0.0.1:7480]
     #[cfg(feature = "http")]

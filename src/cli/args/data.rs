@@ -72,7 +72,7 @@ pub(crate) struct WriteArgs {
     #[arg(short, long, value_name = "LEVEL", env = "RINGDOVE_WRITE_LEVEL", hide_env = true)]
     pub write_level: Option<Level>,
     /// Count replicas only, not nodes that keep the write for a replica that is down
-    #[arg(long, env = "RINGDOVE_STRICT", hide_env = true, value_parser = switch())]
+    #[arg(long, env = "RINGDOVE_STRICT", hide_env = true, value_parser = switch)]
     pub strict: bool,
 }
 
@@ -80,10 +80,10 @@ pub(crate) struct WriteArgs {
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct OptionArgs {
     /// Count only replicas in the zone of the node that is asked
-    #[arg(long, env = "RINGDOVE_LOCAL", hide_env = true, value_parser = switch())]
+    #[arg(long, env = "RINGDOVE_LOCAL", hide_env = true, value_parser = switch)]
     pub local: bool,
     /// If too few replicas are reachable for the level, go on with those that are
-    #[arg(long, env = "RINGDOVE_AVAILABLE", hide_env = true, value_parser = switch())]
+    #[arg(long, env = "RINGDOVE_AVAILABLE", hide_env = true, value_parser = switch)]
     pub available: bool,
 }
 

@@ -31,7 +31,7 @@ pub(crate) struct HistoryArgs {
     #[command(flatten)]
     pub level: ReadArgs,
     /// If too few replicas are reachable for the level, go on with those that are
-    #[arg(long, env = "RINGDOVE_AVAILABLE", hide_env = true, value_parser = super::switch())]
+    #[arg(long, env = "RINGDOVE_AVAILABLE", hide_env = true, value_parser = super::switch)]
     pub available: bool,
     /// List at most this many
     #[arg(long = "limit", value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..))]

@@ -31,8 +31,8 @@ mod watch;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::Styles;
 use clap::builder::styling::{AnsiColor, Style};
-use clap::builder::{FalseyValueParser, Styles};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use ringdove_protocol::timeouts::TimeoutFactor;
 
@@ -282,10 +282,10 @@ pub(crate) enum Command {
     Import(ImportArgs),
 }
 
-/// The parser of boolean flags. An environment variable that is `0`, `no`, `off`, `false` or empty
-/// means off.
-fn switch() -> FalseyValueParser {
-    FalseyValueParser::new()
+/// Parses a boolean flag or its variable. A script that fills `--flag=$VALUE` with nothing leaves the
+/// switch off.
+fn switch(text: &str) -> Result<bool, String> {
+    if text.trim().is_empty() { Ok(false) } else { ringdove_protocol::switch::parse(text) }
 }
 
 fn positive_duration(text: &str) -> Result<Duration, String> {
@@ -444,11 +444,16 @@ mod tests {
                 // A variable that is set, even to "no", would count as a conflict with another
                 // flag.
                 assert!(command.get_arg_conflicts_with(arg).is_empty(), "{name} --{id}");
-                if matches!(arg.get_action(), clap::ArgAction::SetTrue) {
-                    let values = arg.get_value_parser().possible_values().expect("a switch's");
-                    let values: Vec<_> = values.map(|value| value.get_name().to_owned()).collect();
-                    let off = ["0", "no", "off", "false"].map(str::to_owned);
-                    assert!(off.iter().all(|off| values.contains(off)), "{env}: {values:?}");
+                if arg.get_value_parser().type_id() == std::any::TypeId::of::<bool>() {
+                    let parsed = |word| {
+                        let alone =
+                            clap::Arg::new("it").value_parser(arg.get_value_parser().clone());
+                        let matches =
+                            clap::Command::new("").arg(alone).try_get_matches_from(["", word]);
+                        matches.ok().map(|matches| matches.get_flag("it"))
+                    };
+                    let words = ["No\r", " ON", "never"];
+                    assert_eq!(words.map(parsed), [Some(false), Some(true), None], "{env}");
                 }
             }
         });

@@ -1,7 +1,8 @@
 //! Parses the command line with clap, and adds what clap does not do by itself.
 //!
 //! - The value of `put` is arbitrary data: it may look like a flag, and no error may show it.
-//! - An environment variable that is set to nothing, as compose files do, counts as unset.
+//! - An environment variable that is empty counts as unset, and a line end is no part of its value.
+//!   An error names the variable that an invalid value comes from.
 //! - A flag that would have no effect is an error.
 //! - A guess at a command or a flag leads to the right form (`guesses`).
 //!
@@ -18,6 +19,7 @@ use ringdove_protocol::wire::Level;
 use super::serial::ignored_by_serial;
 use super::watch::ignored_by_feed;
 use super::{Cli, Format, guesses, help};
+use crate::cli::process::environment::variable;
 use crate::cli::process::terminal;
 
 /// Flags that have no effect without one of the listed others. A rule applies to commands that have
@@ -96,15 +98,43 @@ fn first_ignored_flag<'a>(
 
 /// Adapts clap's table of commands to the environment and to the width of the terminal.
 fn command_table(command: Command, width: usize) -> Command {
-    help::lay_out(without_empty_variables(command), width)
+    help::lay_out(with_clean_variables(command), width)
 }
 
-fn without_empty_variables(command: Command) -> Command {
-    let unset = |arg: Arg| match arg.get_env().map(std::env::var_os) {
-        Some(Some(value)) if value.is_empty() => arg.env(None::<&'static str>),
-        _ => arg,
+fn with_clean_variables(command: Command) -> Command {
+    let clean = |arg: Arg| {
+        let Some(name) = arg.get_env() else { return arg };
+        let value = variable(name);
+        if value == std::env::var_os(name) {
+            return arg;
+        }
+        // Clap takes a variable only as it is. A default has the same precedence: below the flag,
+        // and above the configuration file.
+        let arg = arg.env(None::<&'static str>);
+        match value {
+            Some(value) => arg.default_value(&*Box::leak(value.into_boxed_os_str())),
+            None => arg,
+        }
     };
-    command.mut_args(unset).mut_subcommands(without_empty_variables)
+    command.mut_args(clean).mut_subcommands(with_clean_variables)
+}
+
+/// Adds the name of a variable to the error about an invalid value, if the value comes from one.
+fn name_variable(error: &mut Error, typed: &[OsString]) -> Option<()> {
+    let shown = error.get(ContextKind::InvalidArg)?.to_string();
+    let flag = shown.split([' ', '=', '[']).next()?;
+    if typed.iter().any(|word| word.to_string_lossy().split('=').next() == Some(flag)) {
+        return None;
+    }
+    // The table that was parsed with has lost the names of the variables that were cleaned.
+    let mut table = Cli::command();
+    let mut args = leaf(&mut table, typed).get_arguments();
+    let name = args.find(|arg| arg.get_long() == flag.strip_prefix("--"))?.get_env()?;
+    let invalid = error.get(ContextKind::InvalidValue)?.to_string();
+    variable(name).filter(|value| value.to_string_lossy().contains(&invalid))?;
+    let both = format!("{shown} (from {})", name.to_string_lossy());
+    error.insert(ContextKind::InvalidArg, ContextValue::String(both));
+    Some(())
 }
 
 /// Moves the key and value of `put` behind `--` if the value looks like a flag.
@@ -213,6 +243,10 @@ fn sanitize_error(mut error: Error, table: &mut Command, typed: &[OsString]) -> 
         error.insert(ContextKind::Usage, ContextValue::StyledStr(usage));
     }
     match error.kind() {
+        ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
+            name_variable(&mut error, typed);
+            error
+        }
         ErrorKind::InvalidSubcommand => {
             guesses::suggest_command(&mut error, leaf(table, typed));
             error

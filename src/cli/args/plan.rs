@@ -337,7 +337,7 @@ It lists every problem, the gravest first: !! you must act, .. passes by itself,
 #[command(after_help = DOCTOR_EXAMPLES)]
 pub(crate) struct DoctorArgs {
     /// Exit with 8 if a problem needs you to act
-    #[arg(long, env = "RINGDOVE_DOCTOR_CHECK", hide_env = true, value_parser = switch())]
+    #[arg(long, env = "RINGDOVE_DOCTOR_CHECK", hide_env = true, value_parser = switch)]
     pub check: bool,
 }
 

@@ -13,6 +13,7 @@ use ringdove_protocol::key::DEFAULT_BUCKET;
 use ringdove_protocol::shell;
 
 use crate::cli::args::{Common, DEFAULT_ENDPOINT};
+use crate::cli::process::environment::variable;
 
 const PROGRAM: &str = "ringdove ";
 /// Commands that take a key. Advice leaves out the bucket when the key is in the default one.
@@ -51,7 +52,6 @@ impl Advice {
     /// The flags for commands that follow one with the flags `common`, in the environment of this
     /// process.
     pub(crate) fn of(common: &Common) -> Self {
-        let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
         let mut connection = Vec::new();
         let endpoint = common.endpoint.join(",");
         if variable("RINGDOVE_ENDPOINT").unwrap_or(DEFAULT_ENDPOINT.into()) != *endpoint {

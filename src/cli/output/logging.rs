@@ -12,6 +12,7 @@ use serde::Serialize;
 use super::redact::redacted;
 use crate::cli::args::Command;
 use crate::cli::paint::Paint;
+use crate::cli::process::environment::text_variable;
 use crate::server::AUDIT_TARGET;
 
 /// A line of the log as JSON.
@@ -76,7 +77,7 @@ pub(in crate::cli) fn init(command: &Command) {
     // The demo partitions the network and kills nodes on purpose, so warnings about that are noise.
     let standard = format!("warn,{AUDIT_TARGET}=info");
     let unless_said = if matches!(command, Command::Demo(_)) { "off" } else { &standard };
-    let filter = std::env::var("RINGDOVE_LOG").unwrap_or_else(|_| unless_said.to_owned());
+    let filter = text_variable("RINGDOVE_LOG").unwrap_or_else(|| unless_said.to_owned());
     let (levels, pattern) = levels_and_pattern(&filter);
     let style = match Paint::suits(&io::stderr()) {
         Paint::Ansi => WriteStyle::Always,
@@ -87,10 +88,11 @@ pub(in crate::cli) fn init(command: &Command) {
         .target(Target::Pipe(Box::new(RedactingStderr)))
         .write_style(style)
         .parse_filters(levels);
-    if let Ok(style) = std::env::var(env_logger::DEFAULT_WRITE_STYLE_ENV) {
+    if let Some(style) = text_variable(env_logger::DEFAULT_WRITE_STYLE_ENV) {
         builder.parse_write_style(&style);
     }
-    if std::env::var("RINGDOVE_LOG_FORMAT").is_ok_and(|format| format.eq_ignore_ascii_case("json"))
+    if text_variable("RINGDOVE_LOG_FORMAT")
+        .is_some_and(|format| format.eq_ignore_ascii_case("json"))
     {
         builder.format(as_json);
     }

@@ -3,6 +3,8 @@
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 
+use super::environment::text_variable;
+
 /// The width of the text when there is no terminal.
 const WIDTH: usize = 100;
 
@@ -16,6 +18,6 @@ pub(crate) fn width() -> usize {
     let terminal = of(io::stdout().as_fd())
         .or_else(|| of(io::stderr().as_fd()))
         .or_else(|| of(io::stdin().as_fd()));
-    let columns = || std::env::var("COLUMNS").ok().and_then(|columns| columns.parse().ok());
+    let columns = || text_variable("COLUMNS").and_then(|columns| columns.parse().ok());
     terminal.or_else(columns).unwrap_or(WIDTH).clamp(40, 200)
 }

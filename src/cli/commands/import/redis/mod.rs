@@ -36,6 +36,7 @@ use crate::cli::connection::{Client, connect};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
+use crate::cli::process::environment::variable;
 use crate::cli::requests::key_pages::{KeyPages, KeyRange, PAGE_KEYS};
 
 /// The variable in which redis-cli takes a password, too.
@@ -122,7 +123,7 @@ fn address_of(url: &str, args: &ImportArgs) -> Result<RedisAddress, CliError> {
             "leave it out; an import that is repeated doubles nothing",
         ));
     }
-    if let Some(password) = std::env::var_os(PASSWORD_VARIABLE).filter(|it| !it.is_empty()) {
+    if let Some(password) = variable(PASSWORD_VARIABLE) {
         // A login without a colon is a password to redis-cli, but beside this one it is a user.
         if address.user.is_empty() && !url.contains("://:") {
             address.user = address.password.take().unwrap_or_default();

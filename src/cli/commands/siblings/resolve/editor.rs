@@ -12,10 +12,11 @@ use std::process::{Command, ExitStatus};
 use ringdove_protocol::key::Key;
 
 use crate::cli::error::CliError;
+use crate::cli::process::environment::text_variable;
 
 /// The editor in `$VISUAL` or `$EDITOR`.
 pub(super) fn editor() -> Result<String, CliError> {
-    let said = |name| std::env::var(name).ok().filter(|editor: &String| !editor.trim().is_empty());
+    let said = |name| text_variable(name).filter(|editor| !editor.trim().is_empty());
     said("VISUAL").or_else(|| said("EDITOR")).ok_or_else(|| {
         CliError::usage(
             "no editor is known, because neither VISUAL nor EDITOR is set",

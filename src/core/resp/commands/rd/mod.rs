@@ -140,11 +140,7 @@ fn level(argument: &Bytes) -> Result<Option<Level>, Reply> {
 }
 
 fn switch(argument: &Bytes) -> Result<bool, Reply> {
-    match text(argument)?.to_ascii_lowercase().as_str() {
-        "yes" => Ok(true),
-        "no" => Ok(false),
-        _ => Err(syntax()),
-    }
+    ringdove_protocol::switch::parse(&String::from_utf8_lossy(argument)).map_err(Reply::error)
 }
 
 /// `RD.SIBLINGS [LIMIT count]`: the keys of this bucket with several values, and how many each has.
