@@ -19,7 +19,6 @@ use super::request::{LineOutcome, Worker, WorkerEvent};
 use super::resp::Printed;
 use crate::cli::input::Entry;
 use crate::cli::output::Output;
-use crate::cli::render;
 use crate::cli::requests::past::{contents, history_error};
 use crate::cli::requests::reads::is_counter;
 use crate::cli::typed::lines::key_lines;
@@ -162,8 +161,7 @@ impl Worker {
         listed: u16,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
-        let mut how =
-            self.send(key, self.client.get(key).consistency(chosen).into_request(), done).await;
+        let mut how = self.read(key, chosen, done).await;
         while let LineOutcome::Read(read) = &how {
             let got = &read.1;
             // A read of a serial bucket misses nothing, and asks a quorum whatever its level.
@@ -174,7 +172,8 @@ impl Worker {
             let more = Level::Count(got.needed.saturating_add(1));
             // An error means that there are no more replicas, or that they do not answer.
             let Ok(got) = self.client.get(key).level(more).await else { break };
-            how = LineOutcome::Read(Box::new((key.clone(), got)));
+            let more = Consistency { level: Some(more), ..Consistency::default() };
+            how = self.complete(key, more, &got, done).await;
         }
         how
     }
@@ -218,9 +217,11 @@ impl Summary {
         add_one(&mut self.exported);
         let got = plain.as_ref().filter(|got| got.omitted > 0)?;
         self.failed += 1;
-        let more = count(got.omitted.into(), "value does", "values do");
-        let command = output.advice.complete(&render::key_command("siblings show", key, ""));
-        let message = format!("{key}: {more} not fit into its line: {command}");
+        let more = count(got.omitted.into(), "value is", "values are");
+        let message = format!(
+            "{key}: {more} missing from its line, because the key changed during the read or the node has an \
+             earlier release; export the key again, from an upgraded node"
+        );
         Some(("incomplete", message))
     }
 

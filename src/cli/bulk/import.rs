@@ -46,7 +46,7 @@ impl Worker {
                     .to_owned(),
             );
         }
-        let read = self.client.get(key).consistency(Consistency { level: None, ..chosen });
+        let reading = Consistency { level: None, ..chosen };
         // A value cannot become the sibling of a counter or a collection.
         let other_type = |noun: &str| {
             if skip_existing {
@@ -55,7 +55,7 @@ impl Worker {
             self.values.failed.add(live.len());
             LineOutcome::Failed(format!("it is a {noun} in the cluster; {CONTRADICTED}"))
         };
-        let got = match self.send(key, read.into_request(), done).await {
+        let got = match self.read(key, reading, done).await {
             LineOutcome::Collection(_) if beside => None,
             LineOutcome::Collection(data_type) => {
                 return other_type(data_type.map_or("list", noun));

@@ -24,6 +24,7 @@ use crate::cli::connection::Client;
 use crate::cli::error::CliError;
 use crate::cli::input::{Entry, RecordError};
 use crate::cli::requests::past::{history_error, past_error};
+use crate::cli::requests::reads::read_omitted;
 use crate::cli::requests::retries::{ATTEMPTS, backoff};
 
 /// The longest pause before a line that a full disk refused is sent again.
@@ -213,10 +214,7 @@ impl Worker {
             }
         }
         let outcome = match self.request {
-            BulkAction::Get { chosen } => {
-                self.send(&key, self.client.get(&key).consistency(chosen).into_request(), done)
-                    .await
-            }
+            BulkAction::Get { chosen } => self.read(&key, chosen, done).await,
             BulkAction::Export { chosen, .. } => self.export(&key, chosen, &entry, done).await,
             BulkAction::Snapshot { at, level, is_final } => {
                 self.snapshot(&key, at, level, is_final, done).await
@@ -248,6 +246,41 @@ impl Worker {
                 LineOutcome::Unknown(format!("{key}: {why}"))
             }
             outcome => outcome,
+        }
+    }
+
+    /// Reads all plain values of a key, with several requests if they do not fit into one answer.
+    pub(super) async fn read(
+        &self,
+        key: &Key,
+        chosen: Consistency,
+        done: &Sender<WorkerEvent>,
+    ) -> LineOutcome {
+        let first =
+            self.send(key, self.client.get(key).consistency(chosen).into_request(), done).await;
+        match first {
+            LineOutcome::Read(read) if read.1.omitted > 0 => {
+                self.complete(key, chosen, &read.1, done).await
+            }
+            other => other,
+        }
+    }
+
+    /// Adds the values that did not fit into the answer `first`.
+    pub(super) async fn complete(
+        &self,
+        key: &Key,
+        chosen: Consistency,
+        first: &GetResponse,
+        done: &Sender<WorkerEvent>,
+    ) -> LineOutcome {
+        let attempt = |_| async {
+            let mut got = first.clone();
+            read_omitted(&self.client, key, chosen, &mut got).await.map(|_| got)
+        };
+        match self.retried(key, done, attempt).await {
+            Ok(got) => LineOutcome::Read(Box::new((key.clone(), got))),
+            Err(failed) => failed,
         }
     }
 

@@ -58,10 +58,10 @@ pub(crate) async fn get(
     if args.with_version {
         print_version(&key, got.version(), output)?;
     }
+    read_omitted(&client, &key, chosen, &mut got).await.map_err(|error| key_error(&key, error))?;
     if got.is_missing() {
         return Err(not_found(&key, &got));
     }
-    read_omitted(&client, &key, chosen, &mut got).await.map_err(|error| key_error(&key, error))?;
     print_values(&client, &key, &got, args.all, output).await
 }
 

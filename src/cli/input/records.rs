@@ -24,6 +24,8 @@ use crate::cli::args::LinesFormat;
 const LINE_BYTES_MAX: usize = KEY_BYTES_MAX + 1 + VALUE_BYTES_MAX + 1;
 /// The longest line of JSON, where escaping may turn one byte into six.
 const JSON_BYTES_MAX: usize = 8 * LINE_BYTES_MAX;
+/// The longest line that begins a JSON object, which may hold the 128 siblings that a key can have.
+const SIBLINGS_BYTES_MAX: usize = JSON_BYTES_MAX.saturating_mul(128);
 
 /// A record, and the line in which it begins.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -149,7 +151,12 @@ impl<R: BufRead> Records<R> {
             Syntax::Json => None,
             Syntax::Lines { checked } => Some(*checked),
         };
-        let most = if checked.is_some() { LINE_BYTES_MAX } else { JSON_BYTES_MAX };
+        let most = match checked {
+            Some(_) => LINE_BYTES_MAX,
+            None if self.source.fill_buf()?.starts_with(b"{") => SIBLINGS_BYTES_MAX,
+            // A huge array in one line must not fill the memory before it is refused.
+            None => JSON_BYTES_MAX,
+        };
         let Some(bytes) = self.lines.read(&mut self.source, most)? else { return Ok(None) };
         Ok(Some(match (checked, wanted) {
             _ if bytes.is_empty() => Ok(None),

@@ -25,6 +25,11 @@ pub(crate) async fn read_omitted(
     while got.omitted > 0 {
         let floor = contexts.last().unwrap_or(&got.context).clone();
         let mut page = client.get(key).consistency(chosen).floor(floor).await?;
+        // The siblings were replaced meanwhile, and the earlier pages would show deleted values.
+        if page.omitted == 0 {
+            *got = page;
+            return Ok(Vec::new());
+        }
         let all = page.values.len() + usize::from(page.omitted);
         page.values.retain(|(dot, _)| got.values.iter().all(|(known, _)| known != dot));
         // A node of an earlier release shows the same values again.
