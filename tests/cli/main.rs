@@ -34,6 +34,7 @@ mod played;
 mod process;
 mod redis_moves;
 mod resolve;
+mod salvage;
 mod secret;
 mod seeds;
 mod silent;

@@ -170,6 +170,65 @@ fn fencing_numbers_grow_after_the_only_node_was_restored() {
 }
 
 #[test]
+fn a_member_with_a_damaged_note_rejoins_and_brings_nothing_back() {
+    let mut cluster = Cluster::start(&[1, 1, 2]);
+    put(&cluster.client(0), "cart", "tea", Level::All);
+    put(&cluster.client(0), "deleted", "early", Level::All);
+    cluster.back_up(2);
+    rt::block_on(cluster.client(0).delete(&key("deleted")).level(Level::All).send()).unwrap();
+    let data = cluster.path("n2");
+    // The control state is intact, then in the restore-detection file, then only with the others.
+    for (note, is_backup) in [("node.note", false), ("control.note", false), ("control.note", true)]
+    {
+        let before = cluster.id(2);
+        cluster.kill(2);
+        let mut config = NodeConfig { salvage: true, ..cluster.config(2) };
+        if is_backup {
+            config.pages = cluster.other_machine();
+            fs::write(data.join(note), "damaged").unwrap();
+            let refused = try_start(config.clone()).unwrap_err().to_string();
+            assert!(refused.contains("which cluster the data belongs to"), "{refused}");
+            fs::remove_dir_all(&data).unwrap();
+            cluster.copy("backup-2", "n2");
+        }
+        fs::write(data.join(note), "damaged").unwrap();
+        cluster.nodes[2] = Some(start_node(config));
+        assert_ne!(cluster.id(2), before);
+        cluster.wait_for(2, |status| status.health == "healthy" && status.moves.is_empty());
+        cluster.is_untouched();
+        assert_eq!(cluster.read(2, "deleted"), [""; 0]);
+    }
+}
+
+#[test]
+fn a_node_that_lost_its_control_state_takes_the_retired_actors_from_its_log() {
+    let mut cluster = Cluster::start(&[1]);
+    put(&cluster.client(0), "cart", "tea", Level::All);
+    let retired = |cluster: &Cluster| {
+        let note = MetaFiles::read(&cluster.path("n0"), "control").unwrap().unwrap();
+        ControlState::decode(&note).unwrap().ring.unwrap().dead.count()
+    };
+    for (round, salvage) in [(1, false), (2, true)] {
+        cluster.nodes[0].take().unwrap().stop();
+        let before = retired(&cluster);
+        if salvage {
+            fs::remove_file(cluster.path("n0/control.note")).unwrap();
+        }
+        // Without its restore-detection file the node draws a new actor ID, and retires the old one.
+        let pages = cluster.path(&format!("boot-{round}"));
+        fs::create_dir(&pages).unwrap();
+        let config = NodeConfig { salvage, pages: Some(pages), ..cluster.config(0) };
+        cluster.nodes[0] = Some(start_node(config));
+        eventually("the ring lists more actors", || match retired(&cluster) {
+            more if more > before => Ok(()),
+            same => Err(format!("it lists {same}")),
+        });
+        assert_eq!(cluster.read(0, "cart"), ["tea"]);
+        put(&cluster.client(0), &format!("k{round}"), "v", Level::All);
+    }
+}
+
+#[test]
 fn a_restore_that_did_not_finish_is_no_data_directory() {
     let mut cluster = Cluster::start(&[1]);
     put(&cluster.client(0), "k", "v", Level::All);

@@ -48,8 +48,19 @@ pub(in crate::cli) fn unusable(
 ) -> CliError {
     print_check(checked, backup, output);
     // --salvage is not advised here, because a salvaged node rejoins the backup's own cluster.
-    let next = "use another backup, or copy this one again from its source";
+    let mut next = "use another backup, or copy this one again from its source".to_owned();
+    if has_intact_logs(checked) {
+        next += &format!(
+            "\nor write its keys to a running cluster:\nringdove import {}",
+            shell::path(backup)
+        );
+    }
     CliError::new(Exit::Error, has_damage(checked, backup), doing.state(), next)
+}
+
+/// Whether the damage of a backup is confined to files that hold no keys.
+pub(in crate::cli) fn has_intact_logs(checked: &CheckReport) -> bool {
+    checked.damage.iter().all(|damage| matches!(&*damage.file, "node.note" | "control.note"))
 }
 
 fn has_damage(checked: &CheckReport, dir: &Path) -> String {
@@ -76,18 +87,14 @@ pub(in crate::cli) fn damaged(checked: &CheckReport, dir: &Path, data: Option<&P
     } else if has_manifest {
         let others = "use another backup; or start the node with an empty directory: it gets its data from the other \
                       replicas";
-        if only_logs {
-            format!("{others}\n{}", salvage_advice(dir, data))
-        } else {
-            others.to_owned()
-        }
+        format!("{others}\n{}", salvage_advice(dir, data))
     } else if only_logs {
         "restart the node: it keeps all readable data, and gets the rest from the other replicas; if there are \
          none, start it with --salvage"
             .to_owned()
     } else {
-        "restore the node from a backup; or start it with an empty directory: it gets its data from the other \
-         replicas"
+        "start the node with --salvage: it keeps all readable data; or restore it from a backup; or start it with an \
+         empty directory: it gets its data from the other replicas"
             .to_owned()
     };
     let doing = if data.is_some() { BackupOperation::Restore } else { BackupOperation::Verify };
@@ -157,6 +164,9 @@ pub(in crate::cli) fn failed(error: &BackupError, doing: BackupOperation) -> Cli
             Exit::Error,
             "name a directory that this user may create, or an empty one that it may write to".to_owned(),
         ),
+        BackupError::Note(why) if why.kind() == std::io::ErrorKind::InvalidData => {
+            (Exit::Error, "restart the node with --salvage, then run the command again".to_owned())
+        }
         BackupError::Note(_) | BackupError::Log { .. } | BackupError::Io { .. } => {
             (Exit::Error, "check that it exists and that you have permission".to_owned())
         }

@@ -92,7 +92,8 @@ pub struct NodeConfig {
     pub keep_id: bool,
     /// Whether a damaged log is always replaced by the data that can be salvaged from it. The
     /// damaged log is kept beside the new one. Without this setting the node salvages only if other
-    /// replicas of all its data answer, and otherwise does not start.
+    /// replicas of all its data answer, and otherwise does not start. A damaged `node.note` or
+    /// `control.note` is replaced only with this setting.
     pub salvage: bool,
     /// The simulated network links between the nodes of this process, for demos and tests.
     pub links: Links,

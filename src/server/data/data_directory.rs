@@ -24,7 +24,7 @@ use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
 use ringdove_core::control::ControlState;
 use ringdove_core::storage::{
-    Batch, LogEnd, MANIFEST, MetaFiles, NonceChoice, ProcessEnd, RealDisk, RestoreFile,
+    Batch, LogEnd, MANIFEST, Manifest, MetaFiles, NonceChoice, ProcessEnd, RealDisk, RestoreFile,
     RestoreFileError, note_end,
 };
 use ringdove_protocol::ring::NodeId;
@@ -39,7 +39,7 @@ use super::node_note::{
 /// files.
 const RESERVED_META_BYTES: u64 = 256 << 10;
 /// The default directory for restore-detection files. It is in memory, so a reboot removes them.
-const DEFAULT_RESTORE_FILE_DIR: &str = "/dev/shm";
+pub(super) const DEFAULT_RESTORE_FILE_DIR: &str = "/dev/shm";
 
 /// The control state that the restore-detection file kept.
 #[derive(Debug, Default)]
@@ -110,8 +110,7 @@ impl DataDirectory {
                 (decode_node(&node).map_err(unreadable)?, decode_control(&control)?)
             }
             (Some(_), None) => {
-                let why = "control.note is missing: without it the node does not know who it is; \
-                           put back a copy of it, or start over with an empty directory";
+                let why = "control.note is missing: without it the node does not know who it is";
                 return Err(unreadable(io::Error::new(io::ErrorKind::NotFound, why)));
             }
         };
@@ -119,6 +118,13 @@ impl DataDirectory {
             && wanted != note.shards
         {
             return Err(StartError::Shards { wanted, has: note.shards });
+        }
+        // Of a backup that was copied into place, only the manifest tells where the logs must end.
+        if note.backup
+            && note.reached.is_empty()
+            && let Ok(Some(manifest)) = Manifest::load(path)
+        {
+            note.reached = manifest.logs.iter().map(|end| end.batch.0).collect();
         }
         // New directories, and those from before restore detection, have no directory ID yet.
         if note.directory == [0, 0] {
@@ -151,8 +157,7 @@ impl DataDirectory {
         &mut self,
         pages: Option<&Path>,
     ) -> Result<Option<RestoreFile>, StartError> {
-        let [high, low] = self.note.directory;
-        let directory = u128::from(high) << 64 | u128::from(low);
+        let directory = self.note.directory_id();
         if let (Some(Ok(pages)), Ok(data)) =
             (pages.map(Path::canonicalize), self.path.canonicalize())
             && pages.starts_with(data)
@@ -515,7 +520,7 @@ fn default_shards() -> u16 {
     1 << shards.ilog2()
 }
 
-fn decode_control(bytes: &[u8]) -> Result<ControlState, StartError> {
+pub(super) fn decode_control(bytes: &[u8]) -> Result<ControlState, StartError> {
     ControlState::decode(bytes).map_err(|error| StartError::Control(error.to_string()))
 }
 

@@ -2,6 +2,7 @@
 //!
 //! - `config` and `options` are the settings of a node.
 //! - `data_directory` opens a directory, with `node_note` and `new_directory`.
+//! - `note_salvage` replaces damaged metadata files, and `salvaged` records what a salvage lost.
 //! - `backup`, `describe`, `revoked` and `standalone` read a directory without starting a node.
 //! - `syncer`, `segment_worker` and `pool` are the disk threads of each shard.
 //! - `growth` forecasts when the disk will be full.
@@ -15,9 +16,11 @@ pub(super) mod growth;
 pub(super) mod journal_file;
 mod new_directory;
 pub(super) mod node_note;
+pub(super) mod note_salvage;
 pub(super) mod options;
 pub(super) mod pool;
 pub(super) mod revoked;
+pub(super) mod salvaged;
 pub(super) mod segment_worker;
 pub(super) mod standalone;
 pub(super) mod syncer;

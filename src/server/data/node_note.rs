@@ -30,6 +30,11 @@ pub(in crate::server) const fn format_for(protocol: u16) -> u16 {
     FORMAT + protocol.saturating_sub(PROTOCOL_UNSWITCHED)
 }
 
+/// The newest protocol whose data a directory of this format may hold; 0 before any switch.
+pub(in crate::server) const fn protocol_of(format: u16) -> u16 {
+    if format > FORMAT { PROTOCOL_UNSWITCHED + format - FORMAT } else { 0 }
+}
+
 /// The directory's description of itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::server) struct NodeNote {
@@ -72,6 +77,12 @@ pub(in crate::server) struct NodeNote {
 }
 
 impl NodeNote {
+    /// The directory ID, which names the restore-detection file.
+    pub(in crate::server) fn directory_id(&self) -> u128 {
+        let [high, low] = self.directory;
+        u128::from(high) << 64 | u128::from(low)
+    }
+
     /// The last batch of a shard's log that is known to be durable. 0 if that is unknown.
     pub(in crate::server) fn synced(&self, shard: u16) -> Batch {
         Batch(self.reached.get(usize::from(shard)).copied().unwrap_or(0))

@@ -38,6 +38,7 @@ use super::cluster::dial::Dialler;
 use super::data::config::{NodeConfig, StartError};
 use super::data::data_directory::{DataDirectory, StartParameters};
 use super::data::growth::LogGrowth;
+use super::data::note_salvage::salvage_notes;
 use super::data::options::NodeOptions;
 use super::data::syncer::SyncMode;
 use super::data::watchdog::{self, Progress, WatchdogHandle, Watched};
@@ -119,6 +120,9 @@ impl Node {
     pub fn start_with(config: NodeConfig, options: NodeOptions) -> Result<Node, StartError> {
         let notices = Notices::default();
         let secrets = Arc::new(NodeSecrets::open(&config, &notices)?);
+        if config.salvage {
+            salvage_notes(&config, &options)?;
+        }
         let (mut directory, mut state) = DataDirectory::open(&config.data, config.shards)?;
         let restore_file = directory.restore_file(config.pages.as_deref())?;
         // The sockets are bound before the logs are opened, because the startup may have to query

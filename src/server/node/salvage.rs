@@ -1,5 +1,5 @@
-//! Replacing a damaged log by its readable part while a node starts, and reporting the damaged logs
-//! that are kept.
+//! Replacing a damaged log by its readable part while a node starts, and reporting what salvages
+//! have lost and kept.
 //!
 //! A node salvages automatically once another replica of each of its partitions has answered as a
 //! member. A replica whose own log is damaged does not answer, so if all are damaged, all wait for
@@ -12,13 +12,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ringdove_core::control::{ControlState, Notice, OtherReplicas, Severity};
-use ringdove_core::storage::{Options, RealDisk, SalvageReport, StoreError, lacks_room, salvage};
+use ringdove_core::storage::{
+    Batch, Options, RealDisk, SalvageReport, StoreError, lacks_room, salvage,
+};
 use ringdove_io::rt;
 use ringdove_protocol::shell;
 
 use super::peers::Peers;
 use crate::server::data::config::StartError;
 use crate::server::data::data_directory::DataDirectory;
+use crate::server::data::salvaged::{KEPT_NOTES, Loss};
 use crate::server::notices::Notices;
 
 /// How long a start waits for the other replicas, unless its options say otherwise.
@@ -108,6 +111,11 @@ pub(super) fn salvage_shard(
             }
         }
     };
+    if let Some(what) = lost(&saved, directory.synced(shard)) {
+        Loss { what, has_replicas: decided == SalvageDecision::ByNode }
+            .save(&dir)
+            .map_err(failed)?;
+    }
     // The mark comes first. After a crash between the two steps the next start would otherwise find
     // an intact log, and not know that data is missing.
     directory.mark_salvaged(shard)?;
@@ -123,6 +131,24 @@ pub(super) fn salvage_shard(
         }
     }
     Ok(())
+}
+
+/// What a salvage has lost of a log that was durable up to the batch `synced`, in words. `None` if
+/// it has lost nothing, as when the damage was in unused space.
+fn lost(report: &SalvageReport, synced: Batch) -> Option<String> {
+    let gaps = report.gaps.max(u64::from(report.last < synced));
+    let counted = |number: u64, noun: &str| match number {
+        0 => None,
+        1 => Some(format!("1 {noun}")),
+        _ => Some(format!("{number} {noun}s")),
+    };
+    let parts = [
+        counted(gaps, "part").map(|parts| format!("the writes in {parts} of the log")),
+        counted(report.keys_lost, "key").map(|keys| format!("{keys} with unreadable values")),
+        counted(report.hints_lost, "hint").map(|hints| format!("{hints} for other nodes")),
+    ];
+    let parts = Vec::from_iter(parts.into_iter().flatten());
+    (!parts.is_empty()).then(|| parts.join(", and "))
 }
 
 /// Copies the readable part of the log in `dir` into its spare directory.
@@ -142,40 +168,77 @@ fn remove_kept(log: &Path, why: &str) -> std::io::Result<()> {
     std::fs::remove_dir_all(log)
 }
 
-/// Sets a notice for each damaged log that is kept in a data directory. The returned future never
-/// ends, and clears the notice of each log that an operator removes.
+/// Sets a notice for each directory with damaged files that is kept in a data directory. The
+/// returned future never ends, and clears the notice of each directory that an operator removes.
 pub(super) fn report_kept(
     directory: &DataDirectory,
     notices: Notices,
 ) -> impl Future<Output = ()> + use<> {
-    let mut kept: Vec<PathBuf> = Vec::new();
-    for shard in 0..directory.shards {
-        match RealDisk::kept(&directory.shard(shard)) {
-            Ok(logs) => kept.extend(logs.into_iter().map(|(_, log)| log)),
-            Err(why) => log::warn!("{} cannot be listed: {why}", directory.path().display()),
+    let mut kept: Vec<(PathBuf, Notice)> = Vec::new();
+    let mut add = |original: PathBuf, describe: fn(Option<&Loss>) -> Notice| match RealDisk::kept(
+        &original,
+    ) {
+        Ok(all) => {
+            kept.extend(all.into_iter().map(|(_, dir)| (dir.clone(), notice(&dir, describe))))
         }
-    }
-    notices.replace(SALVAGED, kept.iter().map(|log| notice(log)));
+        Err(why) => log::warn!("{} cannot be listed: {why}", directory.path().display()),
+    };
+    add(directory.path().join(KEPT_NOTES), describe_notes);
+    (0..directory.shards).for_each(|shard| add(directory.shard(shard), describe_log));
+    notices.replace(SALVAGED, kept.iter().map(|(_, notice)| notice.clone()));
     async move {
         while !kept.is_empty() {
             rt::sleep(KEPT_LOG_CHECK_INTERVAL).await;
-            kept =
-                rt::blocking(move || kept.into_iter().filter(|log| log.exists()).collect()).await;
-            notices.replace(SALVAGED, kept.iter().map(|log| notice(log)));
+            let remaining = move || kept.into_iter().filter(|(dir, _)| dir.exists()).collect();
+            kept = rt::blocking(remaining).await;
+            notices.replace(SALVAGED, kept.iter().map(|(_, notice)| notice.clone()));
         }
         std::future::pending().await
     }
 }
 
-fn notice(kept: &Path) -> Notice {
+/// The notice about a directory with damaged files: what `describe` says, and how the notice ends.
+fn notice(kept: &Path, describe: fn(Option<&Loss>) -> Notice) -> Notice {
     // The command may be run in another working directory than the node's.
     let kept = std::path::absolute(kept).unwrap_or_else(|_| kept.to_owned());
-    let fact = format!("A damaged log was salvaged at a start, and is kept in {}.", kept.display());
+    let loss = Loss::load(&kept).unwrap_or_else(|why| {
+        let what = format!("an unknown amount of data (the record cannot be read: {why})");
+        Some(Loss { what, has_replicas: false })
+    });
+    let mut notice = describe(loss.as_ref()).about(kept.display().to_string());
+    notice.fact += &format!(" The damaged files are kept in {}.", kept.display());
+    notice.remedy +=
+        &format!(" This finding ends when you remove them: `rm -r {}`.", shell::path(&kept));
+    notice
+}
+
+fn describe_log(loss: Option<&Loss>) -> Notice {
+    let fact = match loss {
+        Some(loss) => {
+            format!("A damaged log was salvaged at a start, and the node lost {}.", loss.what)
+        }
+        None => "A damaged log was salvaged at a start.".to_owned(),
+    };
+    if loss.is_some_and(|loss| !loss.has_replicas) {
+        return Notice::new(SALVAGED, Severity::Bad, fact)
+            .effect("Unless another replica has that data, keys are missing or have older values.")
+            .remedy("Check the disk, import missing keys from a backup, and then remove the damaged files.");
+    }
     Notice::new(SALVAGED, Severity::Note, fact)
-        .about(kept.display().to_string())
-        .effect("The node gets what it lost from the other replicas, if there are any.")
-        .remedy(format!(
-            "Check the disk. Once the cluster is healthy: `rm -r {}`.",
-            shell::path(&kept)
-        ))
+        .effect("The node gets what it lost from the other replicas, if they have it.")
+        .remedy("Check the disk, and keep the damaged files until the cluster is healthy.")
+}
+
+fn describe_notes(loss: Option<&Loss>) -> Notice {
+    let Some(loss) = loss else {
+        let fact = "A damaged node.note or control.note was salvaged at a start.";
+        return Notice::new(SALVAGED, Severity::Note, fact)
+            .effect("The node kept its keys, and started like one that was restored from a backup.")
+            .remedy("Check the disk, and keep the damaged files until the cluster is healthy.");
+    };
+    let fact =
+        format!("A damaged control.note was salvaged at a start, and the node lost {}.", loss.what);
+    Notice::new(SALVAGED, Severity::Bad, fact)
+        .effect("The node is a new cluster of its own, with only the keys that it had, and without their history.")
+        .remedy("Export the keys or set the policies again, and then remove the damaged files.")
 }

@@ -54,6 +54,9 @@ impl Startup<'_> {
     ) -> Result<(Vec<PreparedDriver>, Option<RestoreFile>), StartError> {
         let mut prepared = self.open_shards()?;
         if self.state.is_freshly_detached() {
+            for PreparedDriver { store, .. } in &prepared {
+                self.state.fit_detached(store.retired(), highest_member(store));
+            }
             self.state.name_detached(self.peers.config)?;
             fence_retired_actors(self.state, prepared.iter_mut().map(|one| &mut one.store))?;
         }
@@ -89,8 +92,17 @@ impl Startup<'_> {
         let options = Options { segment_bytes: config.segment_bytes, last_actor_nonce, index };
         let mut decided = config.salvage.then_some(SalvageDecision::ByOperator);
         let mut prepared = Vec::new();
-        for opened in open_all(self.directory, options, config) {
-            let Err(StartError::Store { shard, why: StoreError::Damaged { file, offset, why } }) =
+        for (shard, opened) in (0..).zip(open_all(self.directory, options, config)) {
+            // A log that just ends early opens without an error. It is salvaged all the same if an
+            // operator has asked, so that the loss is reported like any other.
+            let synced = self.directory.synced(shard);
+            if config.salvage && opened.as_ref().is_ok_and(|one| one.store.end().batch < synced) {
+                drop(opened);
+                salvage_shard(self.directory, shard, options, SalvageDecision::ByOperator)?;
+                prepared.push(open_shard(self.directory, shard, options, config)?);
+                continue;
+            }
+            let Err(StartError::Store { why: StoreError::Damaged { file, offset, why }, .. }) =
                 opened
             else {
                 prepared.push(opened?);
@@ -192,6 +204,14 @@ impl Startup<'_> {
     }
 }
 
+/// The highest member number among the actors that a log knows.
+fn highest_member(store: &Store) -> u16 {
+    let in_clocks =
+        store.slots().flat_map(|slot| store.clock(slot).by_actor().map(|(actor, _)| actor));
+    let actors = in_clocks.chain(store.retired().actors().iter().copied());
+    actors.map(|actor| actor.member()).max().unwrap_or(0)
+}
+
 /// The memory for the keys of each shard.
 pub(super) fn key_memory(config: &NodeConfig, shards: u16) -> u64 {
     let share = || memory::of_machine().map(|all| all / 2 / u64::from(shards));
@@ -228,8 +248,9 @@ fn open_shard(
     // A crash may have interrupted a salvage between its renames.
     RealDisk::finish_replacing(&dir)?;
     // A copy that was made while its node ran may have a torn tail, and a `node.note` from a later
-    // time.
-    let synced = if config.restored { Default::default() } else { directory.synced(shard) };
+    // time. A salvage does not excuse that, because it must report every loss.
+    let may_be_torn = config.restored && !config.salvage;
+    let synced = if may_be_torn { Default::default() } else { directory.synced(shard) };
     let opened = Store::open_synced_to(open_disk(&dir, config.sync, files)?, options, synced);
     let (store, opened) = opened.map_err(|why| StartError::Store { shard, why })?;
     if let (end, synced) = (store.end().batch.0, directory.synced(shard).0)

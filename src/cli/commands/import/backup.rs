@@ -22,7 +22,7 @@ use ringdove_protocol::wire::{GetReply, Source};
 use crate::cli::args::expiry::now_ms;
 use crate::cli::args::{Common, ImportArgs};
 use crate::cli::bulk::{self, LineSource};
-use crate::cli::commands::backup_errors::{BackupOperation, failed, unusable};
+use crate::cli::commands::backup_errors::{BackupOperation, failed, has_intact_logs, unusable};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -39,12 +39,14 @@ pub(super) async fn import_backup(
     let backup = args.source.clone();
     let verified = rt::blocking(move || verify_backup(&backup)).await;
     let (checked, coverage) = verified.map_err(|why| failed(&why, BackupOperation::Import))?;
-    let Some(coverage) = coverage else {
-        return Err(unusable(&checked, &args.source, BackupOperation::Import, output));
+    let notes = match coverage {
+        Some(coverage) => render::coverage_text(coverage.share, coverage.catching_up),
+        None if has_intact_logs(&checked) => {
+            "the backup's metadata is damaged, but its keys are intact; they may be only a share of its cluster's keys".to_owned()
+        }
+        None => return Err(unusable(&checked, &args.source, BackupOperation::Import, output)),
     };
-    for line in render::coverage_text(coverage.share, coverage.catching_up).lines() {
-        output.note(line);
-    }
+    notes.lines().for_each(|line| output.note(line));
     let no_pipe = |error| CliError::io("no pipe for the keys", &error, "nothing was imported");
     let (text, pipe) = std::io::pipe().map_err(no_pipe)?;
     let (backup, shards) = (args.source.clone(), checked.logs.len());

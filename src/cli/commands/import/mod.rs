@@ -43,12 +43,15 @@ use crate::cli::requests::leases;
 use crate::cli::requests::retries::{ATTEMPTS, retried};
 use crate::cli::typed::import::{Import, Outcome};
 use crate::cli::words::{count, grouped};
-use crate::server::{is_backup, ran_alone, synced_batches};
+use crate::server::{has_damaged_notes, is_backup, ran_alone, synced_batches};
 
 /// The number of writes in flight, and of values read ahead.
 const IN_FLIGHT: usize = 16;
 /// The number of failed values that are named one by one.
 const NAMED_MAX: usize = 20;
+/// The advice for a damaged directory.
+const SALVAGE_FIRST: &str =
+    "recover it first: start a node on it with --salvage, then stop that node";
 
 /// A value of the old directory, or the reason why it cannot be read.
 type StoredValue = Result<(Key, Stored), String>;
@@ -162,6 +165,11 @@ fn read(directory: &Path, values: &Sender<Vec<StoredValue>>) -> Result<(), CliEr
     }
     // Holds the lock until all is read, so that no node starts on the directory meanwhile.
     let notes = MetaFiles::open(directory).map_err(|why| refused(directory, &why))?;
+    if has_damaged_notes(directory) {
+        let what =
+            format!("{}: node.note or control.note is damaged or missing", directory.display());
+        return Err(CliError::new(Exit::Error, what, "it is unchanged", SALVAGE_FIRST));
+    }
     if !ran_alone(&notes).map_err(|why| refused(directory, &why))? {
         return Err(CliError::usage(
             format!("{} is from a node that was in a cluster with others", directory.display()),
@@ -240,9 +248,7 @@ fn read_shard(dir: &Path, values: &Sender<Vec<StoredValue>>) -> Result<Batch, Cl
 fn refused(dir: &Path, why: &(dyn std::error::Error + 'static)) -> CliError {
     let damaged = why.downcast_ref::<StoreError>();
     let next = match damaged {
-        Some(StoreError::Damaged { .. }) => {
-            "recover it first: start a node on it with --salvage, then stop that node"
-        }
+        Some(StoreError::Damaged { .. }) => SALVAGE_FIRST,
         _ => "if a node runs on it, stop that node, and move the directory away",
     };
     CliError::new(Exit::Error, format!("{}: {why}", dir.display()), "it is unchanged", next)

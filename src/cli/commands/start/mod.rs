@@ -25,6 +25,7 @@ use crate::cli::settings::Settings;
 use crate::cli::words::{count, list};
 use crate::server::{
     Links, Node, NodeConfig, NodeOptions, OwnStatus, SECURE, StartError, SyncMode,
+    has_damaged_notes,
 };
 
 /// The interval at which the node is polled until it serves.
@@ -234,6 +235,19 @@ fn start_error(error: &StartError, settings: &Settings) -> CliError {
             Exit::Error,
             "choose another address with --listen; 127.0.0.1:0 takes any free port".to_owned(),
         ),
+        StartError::Notes { .. } if has_damaged_notes(&settings.data) => {
+            let next = if settings.salvage {
+                format!(
+                    "start with an empty directory: the node then gets its data from the other replicas\n\
+                     or serve this data as a cluster of its own, to export it:\n\
+                     ringdove start --data {} --listen 127.0.0.1:0 --salvage",
+                    shell::path(&settings.data)
+                )
+            } else {
+                "start with --salvage, which keeps the keys and replaces the damaged file; or restore a backup".to_owned()
+            };
+            (Exit::Error, next)
+        }
         StartError::Directory(_) | StartError::Notes { .. } => (
             Exit::Error,
             format!("check {}, or choose another directory with --data", settings.data.display()),

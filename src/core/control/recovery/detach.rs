@@ -7,7 +7,10 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use rand::{Rng, RngExt};
-use ringdove_protocol::ring::{ClusterId, Epoch, Member, MemberNumber, SLOTS, Settings, found};
+use ringdove_protocol::causality::RetiredActors;
+use ringdove_protocol::ring::{
+    ClusterId, Epoch, Member, MemberNumber, Ring, SLOTS, Settings, found,
+};
 
 use crate::control::register::highest;
 use crate::control::state::{ConfigError, ControlConfig, ControlState};
@@ -47,6 +50,29 @@ impl ControlState {
         }
         state.ring = Some(ring);
         state
+    }
+
+    /// Like [`ControlState::detached`], for data of this protocol whose control state is lost. The
+    /// first start completes it with [`ControlState::fit_detached`].
+    pub fn detached_without_ring(protocol: u16, random: &mut impl Rng) -> ControlState {
+        let mut state = ControlState::new(random).detached(0, random);
+        state.ring.iter_mut().for_each(|ring| ring.protocol = protocol);
+        state
+    }
+
+    /// Adds to a freshly detached state what one of its logs knows of the old cluster: the retired
+    /// actors, and the highest member number that it names.
+    pub fn fit_detached(&mut self, retired: &RetiredActors, highest_member: u16) {
+        let Some(ring) = self.ring.as_ref() else { return };
+        let mut members = ring.members.clone();
+        for member in &mut members {
+            member.number = member.number.max(MemberNumber(highest_member.saturating_add(1)));
+        }
+        let dead = if retired.count() > ring.dead.count() { retired } else { &ring.dead }.clone();
+        // The replica sets name the member by its number, so they are made again.
+        let founded = found(ring.cluster, self.share, members, ring.settings.clone());
+        let policies = ring.policies.clone();
+        self.ring = Some(Ring { dead, policies, protocol: ring.protocol, ..founded });
     }
 
     /// Whether this state comes from [`ControlState::detached`], and no node has started on it yet.

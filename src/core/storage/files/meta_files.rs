@@ -80,11 +80,7 @@ impl MetaFiles {
             read => read?,
         };
         let document = Self::unseal(&bytes).map_err(|why| {
-            let why = format!(
-                "{} {why}; nothing was changed; restore the file from a backup",
-                path.display()
-            );
-            io::Error::new(ErrorKind::InvalidData, why)
+            io::Error::new(ErrorKind::InvalidData, format!("{} {why}", path.display()))
         })?;
         Ok(Some(document.to_vec()))
     }

@@ -160,14 +160,19 @@ impl RealDisk {
         Ok(kept)
     }
 
+    /// The path at which the next damaged version of `dir` is to be kept.
+    pub fn next_kept(dir: &Path) -> io::Result<PathBuf> {
+        // Take the highest number plus one and not the first free one, so that the numbers stay in
+        // order after older directories were removed.
+        let number = Self::kept(dir)?.last().map_or(1, |(last, _)| last.saturating_add(1));
+        Ok(beside(dir, &format!("{DAMAGED}-{number}")))
+    }
+
     /// Replaces `dir` by the directory from [`RealDisk::open_spare`], keeps the old one beside it,
     /// and returns the old one's path. Neither may be open. After a crash between the two renames,
     /// [`RealDisk::finish_replacing`] completes the replacement.
     pub fn replace(dir: &Path) -> io::Result<PathBuf> {
-        // Take the highest number plus one and not the first free one, so that the numbers stay in
-        // order after older directories were removed.
-        let number = Self::kept(dir)?.last().map_or(1, |(last, _)| last.saturating_add(1));
-        let kept = beside(dir, &format!("{DAMAGED}-{number}"));
+        let kept = Self::next_kept(dir)?;
         fs::rename(dir, &kept)?;
         fs::rename(beside(dir, SPARE), dir)?;
         sync_directory(dir.parent().unwrap_or(Path::new(".")))?;

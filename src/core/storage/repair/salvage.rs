@@ -57,6 +57,8 @@ const ENTRY_BYTES: u64 = 700;
 pub struct SalvageReport {
     /// The number of intact batches.
     pub batches: u64,
+    /// The last intact batch.
+    pub last: Batch,
     /// The number of gaps, in each of which at least one batch is missing. Unreadable bytes after
     /// the last intact batch count as one.
     pub gaps: u64,
@@ -72,7 +74,7 @@ pub struct SalvageReport {
 
 impl fmt::Display for SalvageReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let SalvageReport { batches, gaps, keys, keys_lost, hints, hints_lost } = self;
+        let SalvageReport { batches, gaps, keys, keys_lost, hints, hints_lost, last: _ } = self;
         write!(
             f,
             "{batches} whole batches with {gaps} gaps between or after them: {keys} keys and \
@@ -201,6 +203,7 @@ fn read(
     pieces.bind_to_clocks();
     // No later batch reveals that the last ones are missing.
     pieces.salvaged.gaps += u64::from(pieces.broken_tail);
+    pieces.salvaged.last = pieces.last;
     Ok(pieces)
 }
 
