@@ -171,8 +171,8 @@ fn values_response<T: Serialize>(
             set(response.headers_mut(), "ringdove-written-at", words::time(value.meta.stamp));
             response
         }
-        (Some(problem), _) if count == 0 => problem.response(),
-        (Some(problem), Form::Raw) => problem
+        // Without the context of a 404, the first write of a key would replace a concurrent one.
+        (Some(problem), _) if count == 0 || form == Form::Raw => problem
             .with_body(json_line(&ErrorWithValues { error: problem.form(), read: as_json() })),
         _ => json(json_line(&as_json())),
     };
@@ -228,7 +228,7 @@ pub(crate) fn next_page(asked: &KeyQuery, list: &TypedKeyPage) -> Option<KeyQuer
     Some(KeyQuery { after: list.next.clone(), limit, ..asked.clone() })
 }
 
-/// An error with the values that caused it.
+/// An error with the result of the read that caused it.
 #[derive(Serialize)]
 struct ErrorWithValues<'a, T: Serialize> {
     error: ProblemJson<'a>,
@@ -255,7 +255,7 @@ fn last_expiry(read: &GetResponse) -> Option<u64> {
 /// The error for a key without a value.
 fn no_value(key: &Key, source: Source) -> Problem {
     let hint = match source {
-        Source::Owners => "write it with PUT",
+        Source::Owners => "PUT a value with this ringdove-context",
         Source::Hints | Source::Recovering => {
             "read it again later: its replicas are down or catching up, and may have one"
         }

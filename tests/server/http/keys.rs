@@ -41,6 +41,29 @@ fn values_of_all_bytes_under_keys_of_all_bytes_come_back() {
 }
 
 #[test]
+fn first_writes_with_the_context_of_a_404_become_siblings() {
+    let cluster = Cluster::start(&[1]);
+    let mut http = Http::to(cluster.addrs[0]);
+    let json = [("accept", "application/json")];
+    let never_seen = [("if-none-match", "\"0000000000000001\"")];
+    let reads: [(_, &[_]); 4] =
+        [("", &[]), ("", &json), ("?r=serial", &json), ("?wait=1s", &never_seen)];
+    for (number, (query, headers)) in reads.into_iter().enumerate() {
+        let path = format!("/v1/kv/notes/{number}");
+        let missing = http.ask(&format!("GET {path}{query}"), headers, b"");
+        assert_eq!((missing.status, missing.code().as_str()), (404, "not_found"), "{query}");
+        let body = missing.json();
+        assert_eq!(body["values"], serde_json::json!([]), "{query}");
+        let context = body["context"].as_str().filter(|it| !it.is_empty()).expect("a context");
+        for value in ["phone", "laptop"] {
+            http.ask(&format!("PUT {path}"), &[("ringdove-context", context)], value.as_bytes());
+        }
+        let kept = http.ask(&format!("GET {path}"), &json, b"").json();
+        assert_eq!(kept["values"].as_array().map(Vec::len), Some(2), "{query}");
+    }
+}
+
+#[test]
 fn conflicts_are_listed_and_a_context_resolves_them() {
     let cluster = Cluster::start(&[1]);
     let mut http = Http::to(cluster.addrs[0]);
