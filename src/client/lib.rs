@@ -250,8 +250,8 @@ pub use ringdove_protocol::wire::{
     OtherFailure, Outcome, PartitionInfo, PastMember, PlacementInfo, PlanInfo, PlanWarning,
     PlannedLink, PlannedMember, ProposedChange, Put, PutReply, Question, ReplicaInfo, RequiredRole,
     RevertOutcome, Reverted, RingInfo, RingMember, RingRequest, ShownValue, SiblingInfo,
-    SiblingList, Source, Status, ValueInfo, Version, VersionPage, VersionPlace, Welcome, WriteKind,
-    ZoneChange, ZoneInfo,
+    SiblingList, Source, Status, UnmetLevel, ValueInfo, Version, VersionPage, VersionPlace,
+    Welcome, WriteKind, ZoneChange, ZoneInfo,
 };
 
 use dial::ClientIdentity;

@@ -62,8 +62,7 @@ impl<E: From<RequestError>> Client<E> {
 /// All conditions that are set must hold. Two requests with different coordinators, as during a
 /// failure, may both find theirs met, and then the later deadline wins.
 ///
-/// The bucket's policy applies if neither level is named. Otherwise each level is a quorum by
-/// default.
+/// Each level that is not named is that of the bucket's policy, or else a quorum.
 ///
 /// A cluster refuses the request until all its nodes speak protocol 7.
 #[derive(Debug, Clone)]
@@ -117,14 +116,13 @@ impl<E: From<RequestError>> RenewRequest<'_, E> {
         self
     }
 
-    /// How many nodes must have the new TTL on disk. The default is a quorum.
+    /// How many nodes must have the new TTL on disk.
     pub fn level(mut self, level: Level) -> Self {
         self.write.level = Some(level);
         self
     }
 
-    /// How many replicas are asked for the key's values and their deadlines. The default is a
-    /// quorum.
+    /// How many replicas are asked for the key's values and their deadlines.
     pub fn read_level(mut self, level: Level) -> Self {
         self.read = Some(level);
         self
@@ -173,11 +171,9 @@ impl<E: From<RequestError>> RenewRequest<'_, E> {
 
     /// Sends the request. The node's reply also tells whether one that changed nothing was short.
     #[doc(hidden)]
-    pub async fn reply(mut self) -> Result<PutReply, E> {
-        self.renew.read = self.read.unwrap_or_default();
+    pub async fn reply(self) -> Result<PutReply, E> {
         let operation = Operation::new(self.key, Action::Renew(self.renew))
-            .with_level(self.write.sent_level(), self.write.strict)
-            .with_options(self.write.options_with_read(self.read))
+            .with_consistency(self.read, self.write)
             .with_timeout_ms(self.timeout_ms);
         match self.client.execute(Request::Operation(operation)).await? {
             Response::PutReply(reply) => Ok(reply),

@@ -76,9 +76,7 @@ pub(crate) fn operation(
         expires_at: renew.deadline_at(now_ms),
         write: WriteSummary::of_renewal(chosen.strict),
     };
-    let operation = Operation::new(key, Action::Renew(renew))
-        .with_level(chosen.sent_level(), chosen.strict)
-        .with_options(chosen.options_with_read(named_read));
+    let operation = Operation::new(key, Action::Renew(renew)).with_consistency(named_read, chosen);
     Ok((operation.with_timeout_ms(timeout_ms), summary))
 }
 

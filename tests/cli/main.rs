@@ -388,7 +388,7 @@ fn errors_say_what_happened_what_is_left_and_what_to_do() {
     let ended = peer.run(&["put", "k", "v", "-w", "2"]).with(7);
     parts(&ended);
     assert!(ended.err.contains("the key has 1\n"), "{}", ended.err);
-    assert!(ended.err.contains("next:  use a lower level\n"), "{}", ended.err);
+    assert!(ended.err.contains("next:  use a lower write level\n"), "{}", ended.err);
     let ended = peer.run(&["put", "k", "v", "-w", "2", "-o", "json"]).with(7);
     let error = ended.error();
     assert_eq!((&error["code"], &error["exit"]), (&"refused".into(), &7.into()));

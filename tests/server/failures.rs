@@ -35,8 +35,7 @@ fn a_reason_keeps_its_fields_through_every_node() {
     }
 
     let released = rt::block_on(cluster.client(0).get(&key("ann")).level(Level::Count(9)).send());
-    let message =
-        "level 9 needs 9 replicas, and the key has 3; nothing was done; use a lower level";
+    let message = "read level 9 needs 9 replicas, and the key has 3; nothing was done; use a lower read level";
     assert_eq!(released, Err(ClientError::Refused(Failure::new(FailureCode::Refused, message))));
 }
 

@@ -23,6 +23,7 @@ mod hostile;
 mod http;
 mod joining;
 mod keys;
+mod levels;
 mod limits;
 mod lost;
 mod memory;

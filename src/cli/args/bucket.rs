@@ -86,8 +86,9 @@ Examples:
   ringdove bucket set pages --coordinator any     SET takes no hop; concurrent INCRs are not exact
 
 The command replaces the whole policy, so flags that are left out return to their defaults. A bucket
-gets the policy for its name, or else the one for its longest prefix. A request that names a level
-ignores the policy's levels, and its --strict, --local and --available.
+gets the policy for its name, or else the one for its longest prefix. A read or write that names its
+level ignores --strict, --local and --available. A request that both reads and writes takes from the
+policy each level that it does not name.
 
 A cluster has at most 256 policies. A change needs the admin role and a quorum of the members: a
 majority, or half of them including the oldest.";

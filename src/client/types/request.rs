@@ -19,8 +19,7 @@ use ringdove_protocol::wire::{
 /// A command on a counter or a collection, with the result `T`. Await it to send it.
 ///
 /// The node first reads the key at the read level, so that the command sees the writes of those
-/// replicas. The bucket's policy applies if no level is named. Otherwise each level is a quorum by
-/// default.
+/// replicas. Each level that is not named is that of the bucket's policy, or else a quorum.
 ///
 /// A write is never sent twice. If it fails with an unknown outcome, repeating an increment may
 /// count it twice.
@@ -211,10 +210,10 @@ impl<E: From<RequestError>> Client<E> {
     ) -> Result<Results, RequestError> {
         let commands = Commands::new(commands, read.unwrap_or_default(), &self.options.name);
         let (writes, sent) = (commands.writes(), commands.commands.len());
-        let operation = Operation::new(key.clone(), Action::Commands(commands))
-            .with_level(write.sent_level(), write.strict && writes)
-            .with_options(write.options_with_read(read).with_no_default_ttl(no_default_ttl))
+        let mut operation = Operation::new(key.clone(), Action::Commands(commands))
+            .with_consistency(read, Consistency { strict: write.strict && writes, ..write })
             .with_timeout_ms(millis(timeout.unwrap_or(self.options.timeout)));
+        operation.options.no_default_ttl = no_default_ttl;
         let why = match self.execute(Request::Operation(operation)).await? {
             Response::Results(answer) if (1..=sent).contains(&answer.results.len()) => {
                 return Ok(answer);

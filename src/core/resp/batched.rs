@@ -66,29 +66,23 @@ impl<'a> Batchable<'a> {
         has_key.then_some(Batchable { bytes: peeked.bytes, key: peeked.key, access, index })
     }
 
-    /// Whether the bucket's policy chooses the command's levels, as it would for its request. A plain read
-    /// or write has one level. An operation has both, and the client must have named neither.
-    #[inline]
-    fn follows_policy(&self, settings: &Settings) -> bool {
-        match self.access {
-            KeyAccess::Read if !COMMANDS[self.index].is_always_planned() => settings.read.is_none(),
-            KeyAccess::Overwrite => settings.write.level.is_none(),
-            KeyAccess::Read | KeyAccess::Update => settings.write.level.or(settings.read).is_none(),
-        }
-    }
-
-    /// The command's levels and options on a connection with these settings.
+    /// The command's levels and options on a connection with these settings. They are those of its
+    /// request.
     #[inline]
     pub(super) fn terms(&self, settings: &Settings) -> BatchTerms {
-        let policy =
-            if self.follows_policy(settings) { settings.policy() } else { BucketPolicy::default() };
+        let policy = settings.policy();
+        let takes_options = match self.access {
+            KeyAccess::Read => settings.read.is_none(),
+            KeyAccess::Overwrite => settings.write.level.is_none(),
+            KeyAccess::Update => settings.write.takes_policy_options(settings.read),
+        };
         let read = settings.read.unwrap_or(policy.read_level);
         let write = settings.write.level.unwrap_or(policy.write_level);
         BatchTerms {
             read: if self.access == KeyAccess::Overwrite { Level::Quorum } else { read },
             write: if self.access.writes() { write } else { Level::Quorum },
-            local: settings.write.local || policy.local,
-            available: settings.write.available || policy.available,
+            local: settings.write.local || takes_options && policy.local,
+            available: settings.write.available || takes_options && policy.available,
         }
     }
 
@@ -133,7 +127,7 @@ impl<'a> Body<'a> {
         let policy =
             if command.access.writes() { settings.policy() } else { BucketPolicy::default() };
         let ttl_ms = policy.ttl_ms;
-        let is_strict = settings.write.strict || policy.strict && command.follows_policy(settings);
+        let is_strict = settings.write.strict || policy.strict && settings.write.level.is_none();
         let version = if settings.version == Version::Three { IS_RESP3 } else { 0 };
         let strictness = if is_strict { IS_STRICT } else { 0 };
         out.put_byte(version | strictness | if ttl_ms.is_some() { HAS_TTL } else { 0 });

@@ -9,7 +9,8 @@ use std::vec::IntoIter;
 
 use bytes::Bytes;
 use ringdove_protocol::wire::{
-    CommandResult, FailureReason, Request, RequestOutcome, Response, SideEffect,
+    CommandResult, FailureReason, Options, Request, RequestOutcome, Response, SideEffect,
+    UnmetLevel,
 };
 
 use super::encoding::encode_in_steps;
@@ -27,6 +28,11 @@ pub struct Running {
     writes: usize,
     /// The first failure of one of the command's requests.
     refusal: Option<Box<FailureReason>>,
+    /// The options of the latest request up to that failure. `by_policy` says whether it takes those
+    /// of its bucket's policy.
+    options: Options,
+    /// The bucket of that request, unless it is the connection's.
+    other_bucket: Option<String>,
 }
 
 /// What the next step waits for.
@@ -103,6 +109,7 @@ impl Running {
             }
             Step::Close(reply) => return Some(Finished { reply, closes: true }),
             Step::Ask(request, then) => {
+                self.note_request(&request, settings);
                 self.awaited = Some(Awaited::One(then));
                 (sender.send)(0, request);
                 return None;
@@ -110,6 +117,9 @@ impl Running {
             Step::AskAll(requests, then) => (requests, then, true),
             Step::Inspect(requests, then) => (requests, then, false),
         };
+        if let Some(first) = requests.first() {
+            self.note_request(first, settings);
+        }
         let reads = requests.first().is_some_and(|first| first.spec().effect == SideEffect::None);
         let (answers, unsent) = (Vec::new(), requests.into_iter().enumerate());
         let many = Many { answers, in_flight: 0, unsent, reads, keeps_values, then };
@@ -124,6 +134,14 @@ impl Running {
         sender: &mut Sender<'_>,
     ) -> Option<Finished> {
         let has_failed = self.note_effect(&answer);
+        // A refused command may go on as a plain read and a plain write. If that read fails, it
+        // does not know that the write would fail too.
+        if let (Response::Failure(reason), Some(first)) = (&mut answer, &self.refusal)
+            && first.unmet_level() == Some(UnmetLevel::Both)
+            && reason.unmet_level() == Some(UnmetLevel::Read)
+        {
+            *reason = reason.clone().with_unmet_level(UnmetLevel::Both);
+        }
         match self.awaited.take() {
             Some(Awaited::Turn(_)) | None => unreachable!("only a request in flight is answered"),
             Some(Awaited::One(then)) => {
@@ -172,6 +190,15 @@ impl Running {
         self.step(next, settings, sender)
     }
 
+    /// Records what the advice for the refusal of this request would depend on.
+    #[inline]
+    fn note_request(&mut self, request: &Request, settings: &Settings) {
+        let Some(keyed) = request.keyed().filter(|_| self.refusal.is_none()) else { return };
+        let bucket = keyed.key.bucket();
+        self.options = keyed.options.with_by_policy(request.takes_policy_options());
+        self.other_bucket = (bucket != settings.bucket).then(|| bucket.to_owned());
+    }
+
     /// Records the effect of a request. Returns whether it failed or its outcome is unknown.
     fn note_effect(&mut self, answer: &Response) -> bool {
         let spec = answer.spec();
@@ -207,12 +234,13 @@ impl Running {
             }
             _ => return reply,
         };
-        let by_policy = settings.read.is_none() && settings.write.level.is_none();
-        if settings.write.available || by_policy && settings.policy().available {
+        let bucket = self.other_bucket.as_ref().unwrap_or(&settings.bucket);
+        if self.options.available || self.options.by_policy && settings.policy_of(bucket).available
+        {
             return reply;
         }
         let one_request = "send RD.LEVEL AVAILABLE yes on this connection";
-        match refusal.availability_advice(&settings.bucket, one_request) {
+        match refusal.availability_advice(bucket, one_request) {
             Some(advice) => Reply::Error(format!("{error}; {advice}")),
             None => reply,
         }

@@ -290,8 +290,14 @@ impl Settings {
 
     /// The policy of the connection's bucket, or the defaults if it has none.
     pub fn policy(&self) -> BucketPolicy {
+        self.policy_of(&self.bucket)
+    }
+
+    /// The policy of any bucket, or the defaults if it has none.
+    #[inline]
+    pub fn policy_of(&self, bucket: &str) -> BucketPolicy {
         let ring = self.switched_ring.as_ref();
-        ring.and_then(|(ring, _)| ring.policies.of(&self.bucket)).copied().unwrap_or_default()
+        ring.and_then(|(ring, _)| ring.policies.of(bucket)).copied().unwrap_or_default()
     }
 
     /// Whether the connection reads or writes at a level below a majority of the replicas.
@@ -299,10 +305,11 @@ impl Settings {
         if self.is_serial() {
             return false;
         }
-        let levels = match (self.read, self.write.level) {
-            (None, None) => [self.policy().read_level, self.policy().write_level],
-            (read, write) => [read, write].map(Option::unwrap_or_default),
-        };
+        let policy = self.policy();
+        let levels = [
+            self.read.unwrap_or(policy.read_level),
+            self.write.level.unwrap_or(policy.write_level),
+        ];
         let copies = self.switched_ring.as_ref().map(|(ring, _)| ring.partitions[0].row.len());
         levels.into_iter().any(|level| match level {
             Level::One => true,
@@ -333,11 +340,9 @@ impl Settings {
         Request::Get(Read::from(get).with_options(chosen.options()))
     }
 
-    /// An operation with the connection's write level.
+    /// Commands or a renewal, with the connection's levels and options.
     pub fn operation(&self, key: Key, action: Action) -> Operation {
-        Operation::new(key, action)
-            .with_level(self.write.sent_level(), self.write.strict)
-            .with_options(self.write.options_with_read(self.read))
+        Operation::new(key, action).with_consistency(self.read, self.write)
     }
 
     /// The name that is stored with what the connection writes.
@@ -523,7 +528,7 @@ pub fn use_serial_bucket(settings: &Settings) -> String {
             )
         }
         None => {
-            "choose a serial bucket with RD.BUCKET serial:apps, or see `ringdove bucket map --help`"
+            "select a database that stands for a serial bucket (see `ringdove bucket map --help`)"
                 .to_owned()
         }
     };

@@ -22,7 +22,7 @@ pub(crate) mod writes;
 use bytes::Bytes;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::DataType;
-use ringdove_protocol::wire::{Action, Commands, Consistency, Operation, Options};
+use ringdove_protocol::wire::{Action, Commands, Consistency, Level, Operation};
 use serde::Serialize;
 
 /// A data type as HTTP clients name it.
@@ -108,8 +108,9 @@ pub(crate) struct TypedRequest {
     wanted: Wanted,
     /// The last one describes the key.
     commands: Commands,
+    /// The read level, if the client has named one.
+    read: Option<Level>,
     write: Consistency,
-    options: Options,
     /// How long the client waits.
     pub(crate) timeout_ms: u32,
 }
@@ -126,8 +127,7 @@ impl TypedRequest {
         commands.commands.drain(..done.min(commands.commands.len()));
         let has_more = !commands.commands.is_empty();
         let operation = Operation::new(self.key.clone(), Action::Commands(commands))
-            .with_level(self.write.sent_level(), self.write.strict)
-            .with_options(self.options);
+            .with_consistency(self.read, self.write);
         has_more.then(|| operation.with_timeout_ms(self.timeout_ms))
     }
 }

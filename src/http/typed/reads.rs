@@ -46,9 +46,9 @@ pub(crate) fn request(
     commands.push(Command::Describe);
     let mut commands = Commands::new(commands, chosen.sent_level(), "");
     commands.is_serial |= is_serial;
-    let (shape, options) = (shape.unwrap_or(Shape::Counter), chosen.options());
+    let shape = shape.unwrap_or(Shape::Counter);
     // A read writes too, when it deletes what has expired.
-    Ok(TypedRequest { key, shape, wanted, commands, write: chosen, options, timeout_ms })
+    Ok(TypedRequest { key, shape, wanted, commands, read: chosen.level, write: chosen, timeout_ms })
 }
 
 fn bytes(name: &str, query: &mut Query) -> Result<Option<Bytes>, Problem> {

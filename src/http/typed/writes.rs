@@ -55,8 +55,8 @@ pub(crate) fn head(
     query.end()?;
     let mut commands = Commands::new(Vec::new(), read.unwrap_or_default(), writer(headers)?);
     commands.default_ttl_ms = headers::text(headers, &TTL)?.as_deref().map(ttl_ms).transpose()?;
-    let (wanted, options) = (Wanted::Outcome, write.options_with_read(read));
-    Ok(Head(TypedRequest { key, shape, wanted, commands, write, options, timeout_ms }))
+    let wanted = Wanted::Outcome;
+    Ok(Head(TypedRequest { key, shape, wanted, commands, read, write, timeout_ms }))
 }
 
 impl Head {

@@ -26,7 +26,7 @@ pub(super) const RETENTIONS_MAX: usize = 4 * POLICIES_MAX;
 
 /// The defaults for requests about the keys of a bucket.
 ///
-/// A request that names a level gets nothing of the policy but the TTL and the coordinator.
+/// A level that a request names replaces the policy's level and options for its read or its write.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

@@ -13,17 +13,21 @@ use crate::ring::{Copies, Level};
 use crate::types::{Content, DataType};
 
 /// Declares a struct with the fields of a struct of `wire`, or with those of a variant `in` an enum.
+/// An optional field after `+` is left out of the struct, and is `None` in what it builds.
 macro_rules! literals {
-    ($($name:ident $(in $enum:ident)? { $($fields:tt)* })*) => {
-        $(literals!(@choose $name $($enum)? { $($fields)* });)*
+    ($($name:ident $(in $enum:ident)? { $($fields:tt)* } $(+ $unset:ident)?)*) => {
+        $(literals!(@choose $name $($enum)? { $($fields)* } $($unset)?);)*
     };
     (@choose $name:ident $fields:tt) => {
         literals!(@declare $name, super::$name, [super::$name] $fields);
     };
-    (@choose $name:ident $enum:ident $fields:tt) => {
-        literals!(@declare $name, $enum, [$enum::$name] $fields);
+    (@choose $name:ident $enum:ident $fields:tt $($unset:ident)?) => {
+        literals!(@declare $name, $enum, [$enum::$name] $fields $($unset)?);
     };
-    (@declare $name:ident, $built:ty, [$($path:tt)*] { $($field:ident: $type:ty),* $(,)? }) => {
+    (
+        @declare $name:ident, $built:ty, [$($path:tt)*] { $($field:ident: $type:ty),* $(,)? }
+        $($unset:ident)?
+    ) => {
         #[allow(missing_docs, reason = "the type that it builds describes the fields")]
         pub struct $name {
             $(pub $field: $type),*
@@ -33,7 +37,7 @@ macro_rules! literals {
             /// The value with these fields.
             #[inline]
             pub fn build(self) -> $built {
-                $($path)* { $($field: self.$field),* }
+                $($path)* { $($field: self.$field,)* $($unset: None)? }
             }
         }
     };
@@ -110,31 +114,31 @@ literals! {
     HintsFull in FailureReason { bytes: u64 }
     InFlightLimit in FailureReason { requests: usize, bytes: u64, awaiting_fsync: usize }
     KeyMemoryFull in FailureReason { keys: u64, limit_bytes: u64 }
-    LevelTooHigh in FailureReason { level: Level, needed: usize, replicas: usize }
+    LevelTooHigh in FailureReason { level: Level, needed: usize, replicas: usize } + unmet
     NoMajority in FailureReason { needed: usize, reachable: usize }
     NoReplicaReachable in FailureReason { level: Level }
     ScriptAbandoned in FailureReason { cause: ScriptFailure }
     SerialTooLarge in FailureReason { limit_members: usize, limit_bytes: usize }
-    TooFewAnswers in FailureReason { answered: usize, needed: usize, catching_up: usize }
+    TooFewAnswers in FailureReason { answered: usize, needed: usize, catching_up: usize } + unmet
     TooFewReplicasForRead in FailureReason {
         level: Level,
         needed: usize,
         reachable: usize,
         catching_up: bool,
-    }
+    } + unmet
     TooFewReplicasForWrite in FailureReason {
         level: Level,
         needed: usize,
         reachable: usize,
         fallbacks: usize,
         strict: bool,
-    }
+    } + unmet
     TooFewReplicasInZone in FailureReason {
         zone: String,
         level: Level,
         needed: usize,
         replicas: usize,
-    }
+    } + unmet
     TooLargeToWatch in FailureReason { limit_members: usize }
     TooManySiblings in FailureReason { siblings: usize, limit: usize }
     TransactionTooLarge in FailureReason { limit_members: usize, limit_bytes: usize }

@@ -60,7 +60,9 @@ pub use connection::handshake::*;
 pub use connection::heartbeat::HEARTBEAT_ID;
 pub use connection::lane_check::{CheckId, LaneCheck};
 pub use connection::lane_end::LaneEnd;
-pub use failure::{Denial, Failure, FailureCode, FailureReason, OtherFailure, RingRequest};
+pub use failure::{
+    Denial, Failure, FailureCode, FailureReason, OtherFailure, RingRequest, UnmetLevel,
+};
 pub use fast_path::*;
 pub use framing::codec::{Content, decode, encode, encode_for, split};
 pub use framing::error::WireError;

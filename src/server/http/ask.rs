@@ -164,7 +164,8 @@ pub(super) async fn ask_with_wait(
         .map_err(|denial| Some(Problem::forbidden(denial.to_string())))?;
     audit(&context.access, || context.from, &message);
     let (kind, began) = (message.spec().label, Instant::now());
-    let key = message.keyed().map(|keyed| (keyed.key.clone(), keyed.options));
+    let by_policy = message.takes_policy_options();
+    let key = message.keyed().map(|it| (it.key.clone(), it.options.with_by_policy(by_policy)));
     let is_serial = kind != MetricLabel::Watch
         && message.requirement().is_some_and(|it| it.feature == Some(Feature::Serial));
     let deadline = Deadline::of(&message, &context.timeouts).extended(wait);

@@ -104,16 +104,18 @@ fn a_batched_command_is_refused_exactly_where_its_request_is() {
     cluster.nodes[2].take().unwrap().kill();
     (0..2).for_each(|node| cluster.wait_for_up(node, 2));
     let commands = ["SET s v", "GET s", "TTL s", "EXPIRE s 99", "HSET h f v", "HGET h f", "DEL s"];
-    let choices = [
-        "STRICT no",
-        "READ one",
-        "WRITE one",
-        "WRITE 4",
-        "AVAILABLE yes",
-        "WRITE 2 LOCAL yes STRICT yes",
+    // Each choice, and the commands that can still be served with it.
+    let choices: [(_, &[_]); 8] = [
+        ("STRICT no", &[]),
+        ("READ one", &["GET s", "TTL s", "HGET h f"]),
+        ("WRITE one", &["SET s v"]),
+        ("READ one WRITE one", &commands),
+        ("WRITE 4", &[]),
+        ("READ 2 WRITE 4", &["GET s", "TTL s", "HGET h f"]),
+        ("AVAILABLE yes", &commands),
+        ("WRITE 2 LOCAL yes STRICT yes", &[]),
     ];
-    let mut refusals = 0;
-    for choice in choices {
+    for (choice, served) in choices {
         for command in commands {
             // A connection whose commands were declined would skip the batches.
             let mut redis = in_database(cluster.addrs[0], 1);
@@ -123,10 +125,10 @@ fn a_batched_command_is_refused_exactly_where_its_request_is() {
             redis.send_raw(format!("{command}\r\n").as_bytes());
             let unbatched = redis.reply();
             assert_eq!(first_error(&batched), first_error(&[unbatched]), "{command} with {choice}");
-            refusals += usize::from(first_error(&batched).is_some());
+            let is_served = first_error(&batched).is_none();
+            assert_eq!(is_served, served.contains(&command), "{command} with {choice}");
         }
     }
-    assert!((15..30).contains(&refusals), "{refusals}");
 }
 
 fn for_keys(form: &str, count: usize) -> Vec<String> {

@@ -17,9 +17,11 @@ use std::time::Instant;
 
 use ringdove_io::rt;
 use ringdove_protocol::key::Key;
+use ringdove_protocol::wire::Consistency;
 
 use self::clients::Clients;
 use self::event_loop::EventLoop;
+use self::policy::Levels;
 use self::requests::{Requests, Workload};
 use self::schedule::Schedule;
 use self::stats::Stats;
@@ -41,15 +43,15 @@ pub(crate) async fn bench(
     Key::new(&args.bucket, b"k")?;
     raise_open_files_limit();
     let client = connect(common).await?;
-    let args = &policy::resolve(&client, args, output).await?;
+    let levels = policy::resolve(&client, args, output).await?;
     let clients = Clients::open(common, args, client, output).await?;
     let nodes = clients.nodes;
     if output.format == Format::Table {
-        output.print(describe_run(args, nodes));
+        output.print(describe_run(args, levels, nodes));
         output.flush();
     }
     let mut requests = Requests::new(args);
-    let workload = Arc::new(Workload::new(args, requests.value()));
+    let workload = Arc::new(Workload::new(args, levels, requests.value()));
     let start = Instant::now();
     let timeout = request_timeout(common);
     let places = u32::from(args.connections) * u32::from(args.in_flight);
@@ -60,10 +62,16 @@ pub(crate) async fn bench(
     let stats = Stats::new(timeout);
     // As a task, the loop shares a thread with its requests, and need not wake one for them.
     let running = EventLoop { clients, requests, workload, schedule, stats, timeout }.run();
-    report::report(args, nodes, &rt::spawn(running).await, output)
+    report::report(args, levels, nodes, &rt::spawn(running).await, output)
 }
 
-fn describe_run(args: &BenchArgs, nodes: usize) -> String {
+fn describe_run(args: &BenchArgs, Levels { read, write }: Levels, nodes: usize) -> String {
+    let options = |it: Consistency| {
+        let local = if it.local { ", local" } else { "" };
+        format!("{local}{}", if it.available { ", available" } else { "" })
+    };
+    // Options that reads and writes share are shown once, at the end.
+    let of_reads = if options(read) == options(write) { String::new() } else { options(read) };
     let load = match args.rate {
         Some(rate) => format!("{} per second", count(rate, "request", "requests")),
         None => format!(
@@ -77,14 +85,13 @@ fn describe_run(args: &BenchArgs, nodes: usize) -> String {
         None => count(args.keys, "key", "keys"),
     };
     format!(
-        "{load} · {} · {:.0} % reads at {}, writes at {}{}{}{} · values of {}, {keys} · {} s\n\n",
+        "{load} · {} · {:.0} % reads at {}{of_reads}, writes at {}{}{} · values of {}, {keys} · {} s\n\n",
         count(nodes as u64, "node", "nodes"),
         args.read_share * 100.0,
-        args.read.read_level.unwrap_or_default(),
-        args.write.write_level.unwrap_or_default(),
-        if args.write.strict { " strict" } else { "" },
-        if args.options.local { ", local" } else { "" },
-        if args.options.available { ", available" } else { "" },
+        read.sent_level(),
+        write.sent_level(),
+        if write.strict { " strict" } else { "" },
+        options(write),
         size(args.value_bytes.into()),
         args.seconds.as_secs_f64(),
     )

@@ -6,6 +6,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use super::event_loop::Results;
+use super::policy::Levels;
 use crate::cli::args::{BenchArgs, Format};
 use crate::cli::columns::plain_columns;
 use crate::cli::error::CliError;
@@ -92,6 +93,7 @@ struct Report {
 /// Prints the results, and decides on the exit code.
 pub(super) fn report(
     args: &BenchArgs,
+    levels: Levels,
     nodes: usize,
     results: &Results,
     output: &mut Output,
@@ -117,9 +119,9 @@ pub(super) fn report(
             read_share: args.read_share,
             value_bytes: args.value_bytes,
             keys: args.keys,
-            read_level: args.read.read_level.unwrap_or_default().to_string(),
-            write_level: args.write.write_level.unwrap_or_default().to_string(),
-            strict: args.write.strict,
+            read_level: levels.read.sent_level().to_string(),
+            write_level: levels.write.sent_level().to_string(),
+            strict: levels.write.strict,
             seed: args.seed,
             operations,
             per_second: reads.per_second + writes.per_second,

@@ -11,8 +11,8 @@ use rand::{Rng, RngExt, SeedableRng};
 use rand_distr::Zipf;
 use ringdove_client::RequestError;
 use ringdove_protocol::key::Key;
-use ringdove_protocol::wire::Consistency;
 
+use super::policy::Levels;
 use crate::cli::args::BenchArgs;
 use crate::cli::connection::Client;
 
@@ -77,22 +77,12 @@ impl Requests {
 pub(super) struct Workload {
     bucket: String,
     value: Bytes,
-    read: Consistency,
-    write: Consistency,
+    levels: Levels,
 }
 
 impl Workload {
-    pub(super) fn new(args: &BenchArgs, value: Bytes) -> Self {
-        // The levels are always named, so that they are the ones in the report.
-        let read = Consistency {
-            level: Some(args.read.read_level.unwrap_or_default()),
-            strict: false,
-            local: args.options.local,
-            available: args.options.available,
-        };
-        let level = Some(args.write.write_level.unwrap_or_default());
-        let write = Consistency { level, strict: args.write.strict, ..read };
-        Workload { bucket: args.bucket.clone(), value, read, write }
+    pub(super) fn new(args: &BenchArgs, levels: Levels, value: Bytes) -> Self {
+        Workload { bucket: args.bucket.clone(), value, levels }
     }
 
     /// Executes a request. Returns the number of values that a read has found, or 0 for a write.
@@ -104,10 +94,10 @@ impl Workload {
         let key = Key::new(&self.bucket, format!("key-{:010}", request.key).as_bytes())
             .expect("the bucket was checked and the key is short");
         if request.reads {
-            let got = client.get(&key).consistency(self.read).send().await?;
+            let got = client.get(&key).consistency(self.levels.read).send().await?;
             return Ok(got.values.len() + usize::from(got.omitted));
         }
-        client.put(&key, self.value.clone()).consistency(self.write).send().await.map(|_| 0)
+        client.put(&key, self.value.clone()).consistency(self.levels.write).send().await.map(|_| 0)
     }
 }
 

@@ -49,7 +49,7 @@ const REASONS: [(&str, &str); 16] = [
     (MESSAGES, "a channel belongs to no node; use PUBLISH and SUBSCRIBE"),
     (
         WAITS,
-        "a write is acknowledged when enough nodes have it on their disks; choose how many with RD.LEVEL WRITE",
+        "a write is acknowledged when enough nodes have it on their disks; the bucket's policy says how many, see `ringdove bucket set --help`",
     ),
     (
         "FLUSHALL",

@@ -5,14 +5,15 @@ use ringdove_protocol::causality::{DotSet, Meta, Value};
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{
-    CommandResult, Description, FailureReason, GetReply, Outcome, PutReply, Read, Request,
-    Response, Results, Source, literal,
+    CommandResult, Description, FailureReason, GetReply, HistoryCommand, Level, Outcome, PutReply,
+    Read, Request, Response, Results, Source, UnmetLevel, literal,
 };
 
 use super::group::{Group, Job};
 use super::{Coordinator, plain_in_serial};
 use crate::shard::get::Purpose;
-use crate::shard::in_flight::typed::{ReplyForm, Survey, timeout_ms};
+use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest, timeout_ms};
+use crate::shard::put::unmet_with_read;
 use crate::shard::replies::ReplyTo;
 
 /// The answer of a write that is done, or of one whose outcome is unknown.
@@ -96,6 +97,8 @@ impl Coordinator<'_> {
         let token = job.token(token);
         let is_late = job.is_locked && reason == FailureReason::SerialNotDecided;
         let reason = if is_late { FailureReason::SlotLocked } else { reason };
+        let unmet = self.unmet_level(&job.request, token, &reason);
+        let reason = reason.with_unmet_level(unmet);
         let response = match job.request.has_written {
             true => Response::PutReply(put_reply(Outcome::Unknown, (0, 1))),
             false => Response::Failure(reason),
@@ -103,6 +106,31 @@ impl Coordinator<'_> {
         self.core.metrics.unknowns += u64::from(job.request.has_written);
         self.core.metrics.failures += u64::from(!job.request.has_written);
         self.respond(job.request.reply_to, token, response);
+    }
+
+    /// The level that the client of a request must lower, if it is refused for lack of replicas.
+    fn unmet_level(
+        &self,
+        request: &TypedRequest,
+        token: Token,
+        reason: &FailureReason,
+    ) -> UnmetLevel {
+        let TypedRequest { terms, commands, form, .. } = request;
+        let write_has_failed = reason.unmet_level() == Some(UnmetLevel::Write);
+        let level = terms.write.filter(|_| write_has_failed).map_or(terms.read, |(level, _)| level);
+        let is_required =
+            |it: &HistoryCommand| it.erases() || it.needs_majority() && level != Level::All;
+        if request.is_serial() || commands.history().is_some_and(is_required) {
+            return UnmetLevel::Fixed;
+        }
+        // An overwrite reads at its write level, whatever read level its client has.
+        let reads_at_write_level =
+            matches!(form, ReplyForm::Overwrite(_)) || terms.read != commands.read;
+        match (terms.write, &self.core.view) {
+            _ if write_has_failed || reads_at_write_level => UnmetLevel::Write,
+            (Some(write), Some(view)) => unmet_with_read(view, token, write, terms.options),
+            _ => UnmetLevel::Read,
+        }
     }
 
     fn respond(&mut self, reply_to: ReplyTo, token: Token, response: Response) {

@@ -11,8 +11,8 @@ use ringdove_protocol::ring::{Token, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
     self, Action, Basis, ClusterRequest, Commands, Decline, FailureReason, Header, KeyBounds,
-    KeyQuery, Keyed, Kind, PeerMessage, Put, Question, Request, Requirement, SideEffect, Watch,
-    Write, literal,
+    KeyQuery, Keyed, Kind, PeerMessage, Put, Question, Request, Requirement, SideEffect,
+    UnmetLevel, Watch, Write, literal,
 };
 
 use crate::shard::Shard;
@@ -289,7 +289,10 @@ impl Shard {
         if matches!(reply_to, ReplyTo::Member(member, _) if !view.is_near(member)) {
             return Err(FailureReason::NotAReplica);
         }
-        zones::replicas_needed(view, token.slot(), keyed.level, keyed.options).map(drop)
+        let unmet = if effect == SideEffect::None { UnmetLevel::Read } else { UnmetLevel::Write };
+        zones::replicas_needed(view, token.slot(), keyed.level, keyed.options)
+            .map(drop)
+            .map_err(|reason| reason.with_unmet_level(unmet))
     }
 
     /// Whether an overwrite must run as a command, because this node may have missed values of its key.

@@ -50,7 +50,10 @@ impl Shard {
         }
         let scope = request.options().scope();
         match request {
-            Request::Operation(operation) => operation.set_majority_terms(),
+            Request::Operation(operation) => {
+                (operation.read_by_policy, operation.write_by_policy) = (false, false);
+                operation.set_majority_terms();
+            }
             Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => {}
         }
         scope

@@ -39,7 +39,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Epoch, MemberNumber, Slot, Token};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
-    FailureReason, Fetched, GetRef, Level, Options, Read, Source, literal,
+    FailureReason, Fetched, GetRef, Level, Options, Read, Source, UnmetLevel, literal,
 };
 
 use super::core::Core;
@@ -48,6 +48,7 @@ use super::in_flight::continuations::{AfterRead, RenewRequest};
 use super::in_flight::loads::Values;
 use super::in_flight::waiting::Waiting;
 use super::in_flight::window::Window;
+use super::put::unmet_with_read;
 use super::quorum::zones;
 use super::repair::read_repair::repair;
 use super::replies::ReplyTo;
@@ -80,6 +81,19 @@ pub(super) enum Purpose {
     Remove(u64),
     /// The read is the first half of a change of the key's TTL.
     Renew(Box<RenewRequest>),
+}
+
+impl Purpose {
+    /// Adds to the failure of the read which levels of its request are not met.
+    fn name_level(&self, core: &Core, token: Token, reason: FailureReason) -> FailureReason {
+        reason.with_unmet_level(match (self, &core.view) {
+            (Purpose::Renew(renewal), Some(view)) => {
+                let write = &renewal.write;
+                unmet_with_read(view, token, (write.put.level, write.put.strict), write.options)
+            }
+            _ => UnmetLevel::Read,
+        })
+    }
 }
 
 /// A read that this shard coordinates on the slow path.
@@ -268,7 +282,9 @@ impl Gets {
         let (slot, me) = (token.slot(), view.me);
         let needed = match zones::replicas_needed(view, slot, get.level, options) {
             Ok(needed) => needed,
-            Err(failure) => return core.refuse(reply_to, token, failure),
+            Err(reason) => {
+                return core.refuse(reply_to, token, purpose.name_level(core, token, reason));
+            }
         };
         let up = zones::replicas_in_scope(view, slot, options).filter(|it| view.is_up(*it)).count();
         let counting = up - usize::from(core.is_catching_up(slot, options.scope()));
@@ -284,7 +300,7 @@ impl Gets {
                 catching_up: counting < up,
             }
             .build();
-            return core.refuse(reply_to, token, reason);
+            return core.refuse(reply_to, token, purpose.name_level(core, token, reason));
         }
         let answering = readers_in_scope(view, slot, options);
         let others = answering.iter().copied().filter(|replica| *replica != me);
@@ -597,6 +613,7 @@ impl Gets {
                 catching_up: get.recovering.len(),
             }
             .build();
+            let reason = get.purpose.name_level(core, get.token, reason);
             fail_get(core, &mut get, reason);
         }
         self.waiting.remove(id);

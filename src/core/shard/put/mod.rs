@@ -69,6 +69,7 @@ use super::replies::ReplyTo;
 
 use context::context_after;
 use dedup_cache::DedupCache;
+pub(super) use plan::unmet_with_read;
 use plan::{Plan, delete_needs_replicas, plan_put};
 use reconfiguration::retry_replicas;
 use resend::resend_to_late;

@@ -8,7 +8,9 @@ use ringdove_protocol::key::VALUE_BYTES_MAX;
 use ringdove_protocol::ring::{Token, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::WriteBatch;
-use ringdove_protocol::wire::{Basis, FailureReason, Put, Write, literal};
+use ringdove_protocol::wire::{
+    Basis, FailureReason, Level, Options, Put, UnmetLevel, Write, literal,
+};
 
 use super::value_bytes;
 use crate::shard::core::Core;
@@ -57,7 +59,8 @@ pub(super) fn plan_put(
     if replica && put.value.is_some() {
         core.check_key_memory(&put.key)?;
     }
-    let needed = needed_for_put(view, token, write)?;
+    let needed = needed_for_put(view, token, (put.level, put.strict), *options)
+        .map_err(|reason| reason.with_unmet_level(UnmetLevel::Write))?;
     let seen = match &earlier {
         // A retry keeps the context of its first attempt. A fresh one could cover values that were
         // written since.
@@ -100,13 +103,31 @@ pub(super) fn delete_needs_replicas(core: &Core, hints: &Hints, write: &Write) -
         || core.local_entry(slot, &put.key).values().is_empty()
 }
 
+/// The levels that a write cannot meet if the read that it begins with has failed.
+pub(in crate::shard) fn unmet_with_read(
+    view: &View,
+    token: Token,
+    level: (Level, bool),
+    options: Options,
+) -> UnmetLevel {
+    match needed_for_put(view, token, level, options) {
+        Ok(_) => UnmetLevel::Read,
+        Err(_) => UnmetLevel::Both,
+    }
+}
+
 /// Returns how many nodes must acknowledge the write, or a failure if too few are reachable.
-fn needed_for_put(view: &View, token: Token, write: &Write) -> Result<usize, FailureReason> {
-    let (put, options, slot) = (&write.put, write.options, token.slot());
-    let needed = replicas_needed(view, slot, put.level, options)?;
+fn needed_for_put(
+    view: &View,
+    token: Token,
+    (level, strict): (Level, bool),
+    options: Options,
+) -> Result<usize, FailureReason> {
+    let slot = token.slot();
+    let needed = replicas_needed(view, slot, level, options)?;
     let replicas = replicas_in_scope(view, slot, options).filter(|it| view.is_up(*it)).count();
     // This node's disk is enough for an available write, but its hints are not for a strict one.
-    if replicas >= needed || options.available && (view.is_replica(slot) || !put.strict) {
+    if replicas >= needed || options.available && (view.is_replica(slot) || !strict) {
         return Ok(needed);
     }
     // Too few replicas are up. In a sloppy quorum, fallbacks that keep a hint make up for them.
@@ -114,11 +135,10 @@ fn needed_for_put(view: &View, token: Token, write: &Write) -> Result<usize, Fai
     let fallbacks =
         fallbacks.filter(|it| view.is_up(*it) && is_in_scope(view, options, *it)).count();
     let enough = replicas + fallbacks >= needed;
-    if enough && !put.strict {
+    if enough && !strict {
         return Ok(needed);
     }
     // Failing here, before a dot is minted, lets the client know that nothing was written.
-    let (level, strict) = (put.level, put.strict);
     Err(literal::TooFewReplicasForWrite { level, needed, reachable: replicas, fallbacks, strict }
         .build())
 }

@@ -23,8 +23,8 @@ use ringdove_protocol::causality::DotSet;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Token, View};
 use ringdove_protocol::wire::{
-    Action, FailureReason, Level, Operation, Options, Request, Response, Version, Watch, Watched,
-    literal,
+    Action, FailureReason, Level, Operation, Options, Request, Response, UnmetLevel, Version,
+    Watch, Watched, literal,
 };
 
 use super::Shard;
@@ -241,7 +241,9 @@ impl Shard {
             Activity::Idle | Activity::Queued => FailureReason::Overloaded,
             Activity::Reading { .. } => {
                 let answered = needed.saturating_sub(1).min(1);
-                literal::TooFewAnswers { answered, needed, catching_up: 0 }.build()
+                literal::TooFewAnswers { answered, needed, catching_up: 0 }
+                    .build()
+                    .with_unmet_level(UnmetLevel::Read)
             }
         }
     }

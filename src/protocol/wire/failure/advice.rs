@@ -4,7 +4,7 @@
 //! available. It names no command that sets a policy: such a change needs a majority of the
 //! members, which is usually missing then, and does nothing for a request that names a level.
 
-use super::{FailureCode, FailureReason};
+use super::{FailureCode, FailureReason, UnmetLevel};
 
 impl FailureReason {
     /// How to be served by fewer replicas, if that would avoid this failure. `one_request` says how
@@ -20,6 +20,7 @@ impl FailureReason {
 
     fn fewer_replicas_would_do(&self) -> bool {
         match self {
+            _ if self.unmet_level() == Some(UnmetLevel::Fixed) => false,
             // Nothing replaces the majority of a serial operation.
             Self::NoMajority { .. } | Self::SerialNotDecided => false,
             // There is no replica to go on with.

@@ -13,6 +13,7 @@ mod denial;
 mod reason;
 #[cfg(test)]
 mod tests;
+mod unmet_level;
 pub(super) mod wording;
 
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,7 @@ use crate::pack::pack_into;
 pub use code::FailureCode;
 pub use denial::Denial;
 pub use reason::{FailureReason, OtherFailure, RingRequest};
+pub use unmet_level::UnmetLevel;
 
 /// A request had no effect: the class of the failure, and a message. [`FailureReason`] has the
 /// details as fields.

@@ -7,7 +7,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Denial, FailureCode};
+use super::{Denial, FailureCode, UnmetLevel};
 use crate::causality::{ContextError, Dot};
 use crate::key::KeyError;
 use crate::ring::steps;
@@ -120,6 +120,9 @@ pub enum FailureReason {
         needed: usize,
         /// The number of replicas that the key has.
         replicas: usize,
+        /// Which level of the request that is.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        unmet: Option<UnmetLevel>,
     },
     /// The write is both strict and local. That promises nothing while the replicas are not counted
     /// by zone.
@@ -185,6 +188,9 @@ pub enum FailureReason {
         reachable: usize,
         /// Whether one of the reachable replicas is catching up, and so does not count.
         catching_up: bool,
+        /// Which level of the request that is.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        unmet: Option<UnmetLevel>,
     },
     /// Too few replicas and fallbacks are reachable for the level of a write.
     #[non_exhaustive]
@@ -199,6 +205,9 @@ pub enum FailureReason {
         fallbacks: usize,
         /// Whether the write was strict, so that fallbacks did not count.
         strict: bool,
+        /// Which level of the request that is.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        unmet: Option<UnmetLevel>,
     },
     /// The zone of the node has too few replicas of the key for a local request, or none.
     #[non_exhaustive]
@@ -211,6 +220,9 @@ pub enum FailureReason {
         needed: usize,
         /// The number of the key's replicas in the zone.
         replicas: usize,
+        /// Which level of the request that is.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        unmet: Option<UnmetLevel>,
     },
     /// The node holds no replica of the key, and reaches none to forward the request to.
     #[non_exhaustive]
@@ -227,6 +239,9 @@ pub enum FailureReason {
         needed: usize,
         /// The number of further replicas that answered while they were catching up.
         catching_up: usize,
+        /// Which level of the request that is.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        unmet: Option<UnmetLevel>,
     },
     /// The node forwarded a read, and no replica answered in time.
     ForwardedReadTimedOut,
@@ -378,12 +393,13 @@ impl FailureReason {
     #[doc(hidden)]
     pub fn without_fallbacks(self) -> Self {
         match self {
-            FailureReason::TooFewReplicasForWrite { level, needed, reachable, .. } => {
+            FailureReason::TooFewReplicasForWrite { level, needed, reachable, unmet, .. } => {
                 FailureReason::TooFewReplicasForRead {
                     level,
                     needed,
                     reachable,
                     catching_up: false,
+                    unmet,
                 }
             }
             other => other,

@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use super::{Denial, FailureCode, FailureReason, RingRequest};
+use super::{Denial, FailureCode, FailureReason, RingRequest, UnmetLevel};
 use crate::causality::ContextError;
 use crate::wire::{Level, ScriptFailure};
 
@@ -189,11 +189,14 @@ impl FailureReason {
                 NOT_DONE,
                 format!("read it with the commands for a {data_type}"),
             ),
-            Self::LevelTooHigh { level, needed, replicas } => full(
-                format!("level {level} needs {needed} replicas, and the key has {replicas}"),
-                NOT_DONE,
-                "use a lower level",
-            ),
+            Self::LevelTooHigh { level, needed, replicas, unmet } => {
+                let name = level_name(*unmet);
+                full(
+                    format!("{name} {level} needs {needed} replicas, and the key has {replicas}"),
+                    NOT_DONE,
+                    use_lower(*unmet),
+                )
+            }
             Self::StrictLocalWrite => full(
                 "a local write cannot be strict until copies are counted by zone",
                 NOT_WRITTEN,
@@ -242,26 +245,30 @@ impl FailureReason {
                 FailureCode::TooManySiblings.next(),
             ),
 
-            Self::TooFewReplicasForRead { level, needed, reachable, catching_up } => {
-                let mut problem = too_few_reachable(*level, *needed, *reachable);
+            Self::TooFewReplicasForRead { level, needed, reachable, catching_up, unmet } => {
+                let mut problem = too_few_reachable(*unmet, *level, *needed, *reachable);
                 if *catching_up {
                     problem.push_str(", but one is still catching up");
                 }
-                full(problem, NOT_CHANGED_BY_READ, FailureCode::LevelNotMet.next())
+                full(problem, effect_of_read(*unmet), lower_or_wait(*unmet, *needed))
             }
-            Self::TooFewReplicasForWrite { level, needed, reachable, fallbacks, strict } => {
-                let mut problem = too_few_reachable(*level, *needed, *reachable);
+            Self::TooFewReplicasForWrite { level, needed, reachable, fallbacks, strict, unmet } => {
+                let mut problem = too_few_reachable(*unmet, *level, *needed, *reachable);
                 if !strict && *fallbacks > 0 {
                     let plural = if *fallbacks == 1 { "" } else { "s" };
                     problem.push_str(&format!(", plus {fallbacks} fallback{plural}"));
                 }
-                let mut remedy = FailureCode::LevelNotMet.next().to_owned();
-                if *strict && reachable.saturating_add(*fallbacks) >= *needed {
+                let mut remedy = lower_or_wait(*unmet, *needed);
+                if *strict
+                    && *unmet != Some(UnmetLevel::Fixed)
+                    && reachable.saturating_add(*fallbacks) >= *needed
+                {
                     remedy.push_str("; without --strict, fallbacks count too");
                 }
                 full(problem, NOT_WRITTEN, remedy)
             }
-            Self::TooFewReplicasInZone { zone, level, needed, replicas } => {
+            Self::TooFewReplicasInZone { zone, level, needed, replicas, unmet } => {
+                let name = level_name(*unmet);
                 let zone = match zone.as_str() {
                     "" => "the members without a zone have".to_owned(),
                     zone => format!("zone {zone} has"),
@@ -269,7 +276,7 @@ impl FailureReason {
                 let problem = match replicas {
                     0 => format!("the request is local, and {zone} no replica of the key"),
                     _ => format!(
-                        "level {level} needs {needed} local replicas, and {zone} {replicas}"
+                        "{name} {level} needs {needed} local replicas, and {zone} {replicas}"
                     ),
                 };
                 full(problem, NOT_DONE, "add --available, or leave out --local")
@@ -279,16 +286,22 @@ impl FailureReason {
                 NOT_DONE,
                 "try another node, or try again later",
             ),
-            Self::TooFewAnswers { answered, needed, catching_up } => {
+            Self::TooFewAnswers { answered, needed, catching_up, unmet } => {
+                let purpose = match unmet {
+                    None | Some(UnmetLevel::Fixed) => String::new(),
+                    Some(_) => format!("the {} was not met: ", level_name(*unmet)),
+                };
                 let catching_up = match catching_up {
                     0 => String::new(),
                     1 => ", and one is still catching up".to_owned(),
                     some => format!(", and {some} are still catching up"),
                 };
                 full(
-                    format!("{answered} of {needed} replicas answered in time{catching_up}"),
-                    NOT_CHANGED_BY_READ,
-                    FailureCode::LevelNotMet.next(),
+                    format!(
+                        "{purpose}{answered} of {needed} replicas answered in time{catching_up}"
+                    ),
+                    effect_of_read(*unmet),
+                    lower_or_wait(*unmet, *needed),
                 )
             }
             Self::ForwardedReadTimedOut => {
@@ -478,15 +491,53 @@ impl Denial {
     }
 }
 
-/// For example `level all needs 3 replicas; 2 are reachable`.
-fn too_few_reachable(level: Level, needed: usize, reachable: usize) -> String {
+/// What a message calls the level whose numbers it gives.
+fn level_name(unmet: Option<UnmetLevel>) -> &'static str {
+    match unmet {
+        Some(UnmetLevel::Read | UnmetLevel::Both) => "read level",
+        Some(UnmetLevel::Write) => "write level",
+        Some(UnmetLevel::Fixed) => "the required level",
+        None => "level",
+    }
+}
+
+/// The effect of a failed read. It may be the first half of a write.
+fn effect_of_read(unmet: Option<UnmetLevel>) -> &'static str {
+    if unmet.is_some() { NOT_DONE } else { NOT_CHANGED_BY_READ }
+}
+
+fn use_lower(unmet: Option<UnmetLevel>) -> &'static str {
+    match unmet {
+        Some(UnmetLevel::Read) => "use a lower read level",
+        Some(UnmetLevel::Write) => "use a lower write level",
+        Some(UnmetLevel::Both) => "use a lower read level and a lower write level",
+        Some(UnmetLevel::Fixed) | None => "use a lower level",
+    }
+}
+
+/// The remedy for a level that needs more nodes than have answered.
+fn lower_or_wait(unmet: Option<UnmetLevel>, needed: usize) -> String {
+    const WAIT: &str = "wait until more nodes are up";
+    match needed > 1 && unmet != Some(UnmetLevel::Fixed) {
+        true => format!("{}, or {WAIT}", use_lower(unmet)),
+        false => WAIT.to_owned(),
+    }
+}
+
+/// For example `write level all needs 3 replicas; 2 are reachable`.
+fn too_few_reachable(
+    unmet: Option<UnmetLevel>,
+    level: Level,
+    needed: usize,
+    reachable: usize,
+) -> String {
     let replicas = if needed == 1 { "replica" } else { "replicas" };
     let reachable = match reachable {
         0 => "none is".to_owned(),
         1 => "1 is".to_owned(),
         some => format!("{some} are"),
     };
-    format!("level {level} needs {needed} {replicas}; {reachable} reachable")
+    format!("{} {level} needs {needed} {replicas}; {reachable} reachable", level_name(unmet))
 }
 
 impl fmt::Display for Wording<'_> {

@@ -36,6 +36,14 @@ pub struct Operation {
     pub options: Options,
     /// What is done with the key.
     pub action: Action,
+    /// Whether the bucket's policy supplies the read level, although the client has named the write
+    /// level. [`Options::by_policy`] stands for both levels, so an older node, which skips this
+    /// field, keeps the named one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_by_policy: bool,
+    /// Like `read_by_policy`, for the write level and `strict`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub write_by_policy: bool,
 }
 
 /// What an [`Operation`] does.
@@ -53,8 +61,17 @@ pub enum Action {
 impl Operation {
     /// An operation with a sloppy quorum and the node's default timeout.
     pub fn new(key: Key, action: Action) -> Self {
-        let (level, options) = (Level::default(), Options::NONE);
-        Operation { key, level, strict: false, timeout_ms: 0, forwarded: false, options, action }
+        Operation {
+            key,
+            level: Level::default(),
+            strict: false,
+            timeout_ms: 0,
+            forwarded: false,
+            options: Options::NONE,
+            action,
+            read_by_policy: false,
+            write_by_policy: false,
+        }
     }
 
     /// Sets how many nodes must have what the operation writes, and whether only replicas count.

@@ -1,8 +1,8 @@
 //! What a client has chosen for a request, and what the bucket's policy adds to that.
 //!
-//! Invariant: a request that names a level gets nothing of a policy but the default TTL and the
-//! coordinator, so no policy weakens what a client has asked for. Applying a second policy changes nothing. Not here:
-//! which policy a bucket has (`ring`).
+//! Invariant: a policy supplies each level that the client has not named, and no other. So a named
+//! read level never changes how a request writes, nor a named write level at which level it reads.
+//! Applying a second policy changes nothing. Not here: which policy a bucket has (`ring`).
 
 use crate::ring::BucketPolicy;
 use crate::wire::{
@@ -36,10 +36,77 @@ impl Consistency {
         options.with_by_policy(self.level.is_none())
     }
 
-    /// The options of a request that also reads at `read`. The policy applies only if the client
-    /// has named neither level.
+    /// The options that are sent with an operation that also reads at `read`. See
+    /// [`Operation::with_consistency`].
     pub fn options_with_read(self, read: Option<Level>) -> Options {
         Consistency { level: self.level.or(read), ..self }.options()
+    }
+
+    /// Whether a write that first reads at `read` is local or available if its bucket's policy is.
+    ///
+    /// The read and the write share these options. They would weaken a named write level, unless
+    /// that is `one`. In that case they are up to the read.
+    #[inline]
+    pub fn takes_policy_options(self, read: Option<Level>) -> bool {
+        self.level.is_none_or(|level| level.is_one() && read.is_none())
+    }
+}
+
+impl Operation {
+    /// Sets the levels and options that a client has chosen for commands or a renewal. The bucket's
+    /// policy supplies each level that is `None`.
+    #[must_use]
+    pub fn with_consistency(mut self, read: Option<Level>, write: Consistency) -> Self {
+        (self.level, self.strict) = (write.sent_level(), write.strict);
+        *self.read_level_mut() = read.unwrap_or_default();
+        self.options = write.options_with_read(read);
+        self.read_by_policy = read.is_none() && write.level.is_some();
+        self.write_by_policy = write.level.is_none() && read.is_some();
+        self
+    }
+
+    /// The level at which the operation reads. A watch has no other.
+    fn read_level_mut(&mut self) -> &mut Level {
+        match &mut self.action {
+            Action::Commands(commands) => &mut commands.read,
+            Action::Renew(renew) => &mut renew.read,
+            Action::Watch(_) => &mut self.level,
+        }
+    }
+
+    /// See [`Request::takes_policy_options`].
+    #[inline]
+    fn takes_policy_options(&self) -> bool {
+        if self.options.by_policy || !(self.read_by_policy || self.write_by_policy) {
+            return self.options.by_policy;
+        }
+        let read = match &self.action {
+            Action::Commands(commands) if commands.writes() => commands.read,
+            Action::Renew(renew) => renew.read,
+            Action::Commands(_) | Action::Watch(_) => return self.read_by_policy,
+        };
+        let level = (!self.write_by_policy).then_some(self.level);
+        Consistency { level, ..Consistency::default() }
+            .takes_policy_options((!self.read_by_policy).then_some(read))
+    }
+
+    fn apply_policy(&mut self, policy: &BucketPolicy) {
+        match &mut self.action {
+            Action::Commands(commands) => {
+                let of_policy = self.options.default_ttl(policy).map(|ttl| ttl.ms);
+                commands.default_ttl_ms = commands.default_ttl_ms.or(of_policy);
+            }
+            Action::Renew(_) | Action::Watch(_) => {}
+        }
+        let names_no_level = self.options.by_policy;
+        self.options.by_policy = self.takes_policy_options();
+        self.options.adopt(policy);
+        if std::mem::take(&mut self.write_by_policy) || names_no_level {
+            (self.level, self.strict) = (policy.write_level, self.strict || policy.strict);
+        }
+        if std::mem::take(&mut self.read_by_policy) || names_no_level {
+            *self.read_level_mut() = policy.read_level;
+        }
     }
 }
 
@@ -75,6 +142,17 @@ impl Write {
 }
 
 impl Request {
+    /// Whether the request is local or available if its bucket's policy is.
+    #[inline]
+    pub fn takes_policy_options(&self) -> bool {
+        match self {
+            Request::Operation(operation) => operation.takes_policy_options(),
+            Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => {
+                self.options().by_policy
+            }
+        }
+    }
+
     /// Fills in what the request leaves to its bucket's policy.
     pub fn apply_policy(&mut self, policy: &BucketPolicy) {
         match self {
@@ -84,23 +162,7 @@ impl Request {
                     get.level = policy.read_level;
                 }
             }
-            Request::Operation(Operation { level, strict, options, action, .. }) => {
-                match action {
-                    Action::Commands(commands) => {
-                        let of_policy = options.default_ttl(policy).map(|ttl| ttl.ms);
-                        commands.default_ttl_ms = commands.default_ttl_ms.or(of_policy);
-                    }
-                    Action::Renew(_) | Action::Watch(_) => {}
-                }
-                if options.adopt(policy) {
-                    (*level, *strict) = (policy.write_level, *strict || policy.strict);
-                    match action {
-                        Action::Renew(renew) => renew.read = policy.read_level,
-                        Action::Commands(commands) => commands.read = policy.read_level,
-                        Action::Watch(_) => *level = policy.read_level,
-                    }
-                }
-            }
+            Request::Operation(operation) => operation.apply_policy(policy),
             Request::Question(_) | Request::Cluster(_) => {}
         }
     }
