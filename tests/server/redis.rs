@@ -1,6 +1,7 @@
 //! The Redis front of real nodes, as Redis clients use it.
 
 mod batches;
+mod bucket_option;
 mod databases;
 mod differential;
 mod discovery;

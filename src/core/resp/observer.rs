@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ringdove_protocol::key::KEY_BYTES_MAX;
+use ringdove_protocol::key::{KEY_BYTES_MAX, Key};
 use ringdove_protocol::wire::{ClientFront, SLOW_MICROS, SlowRequest};
 
 use super::channels::subscriptions::Kind;
-use super::commands::{COMMANDS, Footprint, index_of, refusal_in};
+use super::commands::{COMMANDS, Footprint, index_of, named_bucket, refusal_in};
 use super::parse::Arguments;
 use super::reply::{Reply, Version};
 use super::statistics::{ClientRecord, CommandCounts, SlowEntry};
@@ -194,13 +194,17 @@ impl Observer {
         broker.log_slow(micros, settings.now_ms, &|| {
             let arguments = &arguments();
             let key = Footprint::of(arguments).keys(arguments).next();
+            // The entry is shown to the tokens that have rights to this bucket.
+            let bucket = named_bucket(COMMANDS[index].name, arguments)
+                .filter(|name| Key::new(name, b"k").is_ok())
+                .unwrap_or(&settings.bucket);
             let request = SlowRequest {
                 node: String::new(),
                 front: ClientFront::Redis,
                 time_ms: settings.now_ms,
                 micros,
                 command: COMMANDS[index].name.to_owned(),
-                bucket: Some(settings.bucket.clone()),
+                bucket: Some(bucket.to_owned()),
                 key: key.map(|it| Bytes::copy_from_slice(&it[..it.len().min(KEY_BYTES_MAX)])),
             };
             SlowEntry {

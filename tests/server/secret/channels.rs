@@ -92,6 +92,27 @@ fn the_monitoring_commands_tell_a_token_nothing_of_other_buckets() {
 }
 
 #[test]
+fn a_command_that_names_its_bucket_needs_the_rights_to_that_one() {
+    let secret = ClusterSecret::random();
+    let cluster = safe(&[1], &secret);
+    let open = |role, db| logged_in(cluster.addrs[0], &secret, &token(&secret, role, "db1"), db);
+    let commands =
+        ["RD.SET k v", "RD.GET k", "RD.WATCH k", "RD.DEL k", "RD.LEASE INSPECT k", "RD.SIBLINGS"];
+    for command in commands {
+        exchange(&mut open(Role::Write, 1), &format!("{command} BUCKET db2\r\n"), "-NOPERM");
+        let mut outside = open(Role::Write, 2);
+        outside
+            .get_mut()
+            .write_all(format!("{command} BUCKET db1\r\nQUIT\r\n").as_bytes())
+            .unwrap();
+        let replies = rest(outside);
+        assert!(replies.starts_with('*'), "{command}: {replies}");
+    }
+    exchange(&mut open(Role::Read, 1), "RD.SET k v BUCKET db1\r\n", "-NOPERM");
+    exchange(&mut open(Role::Write, 1), "MULTI\r\nRD.SET k v BUCKET db2\r\nEXEC\r\n", "-NOPERM");
+}
+
+#[test]
 fn a_token_turns_on_and_gets_the_events_of_only_its_buckets() {
     let secret = ClusterSecret::random();
     let cluster = safe(&[1], &secret);

@@ -52,6 +52,7 @@ mod transaction;
 mod unsupported;
 
 pub use memory::stored_bytes;
+pub use rd::named_bucket;
 pub use scripts::{is_script, load_early};
 pub use string::supersedes;
 pub use table::{

@@ -159,12 +159,6 @@ impl Command {
         }
     }
 
-    /// Whether the command is always an operation, and never a plain read or write.
-    #[inline]
-    pub fn is_always_planned(&self) -> bool {
-        self.begin.is_none()
-    }
-
     /// The function that translates the command in the connection's bucket, if there is one.
     pub fn plan(&self, settings: &Settings) -> Option<Translate> {
         self.plan.filter(|_| self.serial_only == SerialOnly::Nothing || settings.is_serial())
@@ -762,7 +756,10 @@ impl Footprint {
                 Kind::Writes | Kind::Changes | Kind::Blocks | Kind::Renews | Kind::Deletes
             ),
             uses_data: command.uses_data(),
-            is_global: kind == Kind::Connection || command.keys == NONE && kind != Kind::Other,
+            is_global: kind == Kind::Connection
+                || command.keys == NONE && kind != Kind::Other
+                // The keys of a serial bucket share locks, but only those of the connection's bucket.
+                || command.uses_data() && rd::names_serial_bucket(command.name, arguments),
             first_key: first as usize,
             key_count: keys as usize,
             key_step: step.unsigned_abs() as usize,

@@ -5,6 +5,7 @@
 
 use ringdove_protocol::wire::{Command, CommandResult, LeaseCommand, LeaseInfo, NAME_BYTES_MAX};
 
+use super::InBucket;
 use crate::resp::commands::times::signed;
 use crate::resp::parse::Arguments;
 use crate::resp::plan::fetch;
@@ -14,10 +15,11 @@ use crate::resp::step::{
 };
 
 /// `RD.LEASE ACQUIRE key ttl-ms [holder] | RENEW key fence ttl-ms | RELEASE key fence |
-/// INSPECT key`
+/// INSPECT key`, each followed by `[BUCKET name]`
 pub fn lease(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let in_bucket = InBucket::of("RD.LEASE", settings, arguments)?;
     let what = String::from_utf8_lossy(excerpt(&arguments[1], EXCERPT_BYTES));
-    let command = match (what.to_ascii_uppercase().as_str(), &arguments[3..]) {
+    let command = match (what.to_ascii_uppercase().as_str(), &in_bucket.arguments[3..]) {
         ("ACQUIRE", [ttl, name @ ..]) if name.len() <= 1 => {
             let holder = name.first().map_or_else(|| Ok(settings.writer()), |it| holder(it))?;
             // A Redis client cannot say that it repeats an attempt, so each has a new ID. Its size
@@ -38,7 +40,7 @@ pub fn lease(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             return Err(Reply::error(format!("unknown subcommand '{what}'; {known}")));
         }
     };
-    let key = settings.key(&arguments[2])?;
+    let key = in_bucket.key(2)?;
     fetch(settings, &key, vec![Command::Lease(command.clone())], move |mut results, _| {
         let Some(CommandResult::Lease { is_done, lease }) = results.pop() else {
             return Err(Reply::misfit());

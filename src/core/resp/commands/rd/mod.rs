@@ -1,6 +1,7 @@
 //! The `RD.` commands, which expose what Redis lacks: siblings, causal contexts, consistency levels
 //! and buckets. `RD.WATCH` is in `watch`, and `RD.LEASE` in `leases`.
 
+mod bucket_option;
 pub mod leases;
 pub mod watch;
 
@@ -11,6 +12,8 @@ use ringdove_protocol::wire::{
     Answer, Basis, GetReply, Level, PutReply, Question, Request, Response,
 };
 
+use self::bucket_option::{InBucket, bucket_name};
+pub use self::bucket_option::{named_bucket, names_serial_bucket};
 use super::expire::with_expiry;
 use super::times::{Expiry, ExpiryOption, signed};
 use crate::resp::parse::Arguments;
@@ -20,11 +23,13 @@ use crate::resp::step::{
     Options, Settings, Step, StepResult, number, read, refusal, syntax, text, written,
 };
 
-/// `RD.GET key [LEVEL level] [LOCAL] [AVAILABLE]`: all values, and the context with which a write
-/// replaces exactly these.
+/// `RD.GET key [BUCKET name] [LEVEL level] [LOCAL] [AVAILABLE]`: all values, and the context with
+/// which a write replaces exactly these.
 pub fn get(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let (key, mut chosen) = (settings.key(&arguments[1])?, settings.reading());
-    let mut options = Options::from(arguments, 2);
+    let command = InBucket::of("RD.GET", settings, arguments)?;
+    let key = command.key(1)?;
+    let mut chosen = settings.reading();
+    let mut options = Options::from(&command.arguments, 2);
     while let Some(option) = options.next() {
         match option.as_str() {
             "LEVEL" => chosen.level = level(options.value()?)?,
@@ -72,24 +77,27 @@ pub fn value_shown((dot, value): &(Dot, Value)) -> Reply {
     ])
 }
 
-/// `RD.SET key value [CONTEXT context | BLIND] [LEVEL level] [STRICT] [LOCAL] [AVAILABLE]
-/// [EX | PX | EXAT | PXAT time]`
+/// `RD.SET key value [BUCKET name] [CONTEXT context | BLIND] [LEVEL level] [STRICT] [LOCAL]
+/// [AVAILABLE] [EX | PX | EXAT | PXAT time]`
 pub fn set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    write(settings, arguments, Some(arguments[2].clone()), 3)
+    let command = InBucket::of("RD.SET", settings, arguments)?;
+    write(settings, &command, Some(arguments[2].clone()), 3)
 }
 
-/// `RD.DEL key [CONTEXT context] [LEVEL level] [STRICT] [LOCAL] [AVAILABLE]`
+/// `RD.DEL key [BUCKET name] [CONTEXT context] [LEVEL level] [STRICT] [LOCAL] [AVAILABLE]`
 pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    write(settings, arguments, None, 2)
+    let command = InBucket::of("RD.DEL", settings, arguments)?;
+    write(settings, &command, None, 2)
 }
 
 fn write(
     settings: &mut Settings,
-    arguments: &Arguments,
+    command: &InBucket,
     value: Option<Bytes>,
     from: usize,
 ) -> StepResult {
-    let key = settings.key(&arguments[1])?;
+    let arguments = &command.arguments;
+    let key = command.key(1)?;
     let (mut basis, mut chosen) = (Basis::Overwrite, settings.write);
     let mut expiry = Expiry::Never;
     let mut options = Options::from(arguments, from);
@@ -143,9 +151,10 @@ fn switch(argument: &Bytes) -> Result<bool, Reply> {
     ringdove_protocol::switch::parse(&String::from_utf8_lossy(argument)).map_err(Reply::error)
 }
 
-/// `RD.SIBLINGS [LIMIT count]`: the keys of this bucket with several values, and how many each has.
+/// `RD.SIBLINGS [BUCKET name] [LIMIT count]`: the keys with several values, and how many each has.
 pub fn siblings(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let mut options = Options::from(arguments, 1);
+    let InBucket { bucket, arguments } = InBucket::of("RD.SIBLINGS", settings, arguments)?;
+    let mut options = Options::from(&arguments, 1);
     let mut limit = 100;
     while let Some(option) = options.next() {
         match option.as_str() {
@@ -153,8 +162,7 @@ pub fn siblings(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             _ => return Err(syntax()),
         }
     }
-    let bucket = Some(settings.bucket.clone());
-    let question = Request::Question(Question::Siblings { bucket, limit });
+    let question = Request::Question(Question::Siblings { bucket: Some(bucket), limit });
     Ok(Step::Ask(
         question,
         Box::new(|answer, _| {
@@ -211,10 +219,7 @@ pub fn levels(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 /// `RD.BUCKET [name]`: chooses the bucket of this connection's keys, and returns it.
 pub fn bucket(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     if let Some(name) = arguments.get(1) {
-        let name = text(name)?;
-        // Any key will do, because only the bucket's name is being validated.
-        ringdove_protocol::key::Key::new(name, b"k").map_err(Reply::error)?;
-        (settings.bucket, settings.database) = (name.to_owned(), 0);
+        (settings.bucket, settings.database) = (bucket_name(name)?.to_owned(), 0);
         settings.is_bucket_named = true;
     }
     Ok(Step::Done(Reply::text(settings.bucket.clone())))

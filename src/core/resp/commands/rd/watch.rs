@@ -5,18 +5,20 @@
 
 use data_encoding::BASE64URL_NOPAD;
 use ringdove_protocol::types::DataType;
-use ringdove_protocol::wire::{Action, Request, Response, WAIT_MS_MAX, Watch, Watched};
+use ringdove_protocol::wire::{Action, Operation, Request, Response, WAIT_MS_MAX, Watch, Watched};
 
-use super::{marked, value_shown};
+use super::{InBucket, marked, value_shown};
 use crate::resp::parse::Arguments;
 use crate::resp::plan::confirm_if_watched;
 use crate::resp::reply::Reply;
 use crate::resp::step::{Options, Settings, Step, StepResult, number, refusal, syntax, text};
 
-/// `RD.WATCH key [AFTER version] [FLOOR floor] [WAIT milliseconds]`
+/// `RD.WATCH key [BUCKET name] [AFTER version] [FLOOR floor] [WAIT milliseconds]`
 pub fn watch(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let (key, mut watch) = (settings.key(&arguments[1])?, Watch::new(None, WAIT_MS_MAX));
-    let mut options = Options::from(arguments, 2);
+    let command = InBucket::of("RD.WATCH", settings, arguments)?;
+    let key = command.key(1)?;
+    let mut watch = Watch::new(None, WAIT_MS_MAX);
+    let mut options = Options::from(&command.arguments, 2);
     while let Some(option) = options.next() {
         let value = options.value()?;
         match option.as_str() {
@@ -35,9 +37,9 @@ pub fn watch(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         ));
     }
     let reading = settings.reading();
-    let operation = settings.operation(key.clone(), Action::Watch(watch));
-    let operation =
-        operation.with_level(reading.sent_level(), false).with_options(reading.options());
+    let operation = Operation::new(key.clone(), Action::Watch(watch))
+        .with_level(reading.sent_level(), false)
+        .with_options(reading.options());
     Ok(Step::Ask(
         Request::Operation(operation),
         Box::new(move |answer, settings| match answer {
