@@ -523,6 +523,10 @@ rules! {
     CopyFollowsDelay,
     /// A node that replaces a lost member is not ready before that member has left the ring.
     ReadyWithData,
+    /// A node changes its time only if most of all members agree, and not most of those that answer.
+    TimeByMajority,
+    /// A node that restarts without a majority goes on with the time that it had.
+    TimeIsSaved,
 }
 
 /// Whether no rule is switched off. Always true, except in a canary run.

@@ -59,7 +59,7 @@ fn one_wrong_clock_expires_nothing_early() {
     let start = |node| start_node(dir.path(), &addrs, node, &faketime);
     let wait_until_whole = || run(&["status", "--wait", "10m", "--endpoint", &all]).with(0);
     set_clock("+0");
-    let [mut wrong, right, _third] = [0, 1, 2].map(start);
+    let [mut wrong, right, third] = [0, 1, 2].map(start);
     wait_until_whole();
     write(&right, "before");
     for offset in ["+1d", "-1d"] {
@@ -81,6 +81,11 @@ fn one_wrong_clock_expires_nothing_early() {
             std::thread::sleep(Duration::from_millis(100));
         }
     }
+    // Alone, the node has only the time that it has saved.
+    wrong.typed("put alone v --ttl 1h -w all").with(0);
+    drop([wrong, right, third]);
+    set_clock("+1d");
+    start(0).typed("get alone -r one").with(0);
 }
 
 #[test]

@@ -89,8 +89,8 @@ use recovery::succession::Succession;
 use reports::clocks;
 
 pub use event::{Ask, Dialled, Effect, Event, Now, Outcome, Route, Secrecy};
+pub use gossip::Ignored;
 pub use gossip::watchdog::{Activity, Watchdog};
-pub use gossip::{CLOCK_TOLERANCE_MS, Ignored};
 pub use leader::planning::Draft;
 pub use local_node::notice::{Notice, Severity};
 pub use problems::SECURE;
@@ -98,6 +98,7 @@ pub use recovery::last_copy::OtherReplicas;
 pub use recovery::roll_call::RollCall;
 
 pub use state::proposal::Proposal;
+pub use state::saved_time::{CLOCK_TOLERANCE_MS, MachineBoot, SavedTime};
 pub use state::{ConfigError, ControlConfig, ControlState, Former, Moved, Predecessor, unusable};
 
 /// An event that comes this much later than the next tick was due shows that this node was paused.
@@ -303,21 +304,36 @@ impl Control {
         if let Phase::Member(members) = &mut self.core.phase {
             members.local.wall_ms = ms;
         }
+        self.core.me.wall_ms = ms;
+    }
+
+    /// Sets the boot of this node's machine, without which the time in use is not kept over a
+    /// restart. Must be called before the first event.
+    pub fn set_machine_boot(&mut self, boot: MachineBoot) {
+        self.core.me.machine_boot = Some(boot);
     }
 
     /// The time on which the members' clocks agree, as the milliseconds since 1970 at the zero of
     /// the monotonic clock. `None` until this node has compared its clock with others.
     pub fn time_origin_ms(&self) -> Option<i64> {
         let Phase::Member(members) = &self.core.phase else { return None };
-        members.time.origin_ms()
+        members.time.origin_ms().filter(|_| members.time.basis() != gossip::Basis::Unchecked)
+    }
+
+    /// The time to use until [`Control::time_origin_ms`] is known, in the same form. `wall_ms` is the
+    /// system clock at `now`.
+    pub fn unchecked_time_origin_ms(&self, now: Now, wall_ms: u64) -> i64 {
+        self.core.me.start_time().origin_ms(gossip::origin_of(wall_ms, now), now)
     }
 
     /// By how many milliseconds each member's wall clock is ahead of this node's, for the members
     /// that are up and report their time.
     pub fn clock_offsets(&self) -> BTreeMap<NodeId, i64> {
         let Phase::Member(members) = &self.core.phase else { return BTreeMap::new() };
-        let up = members.others.values().filter(|known| known.up);
-        up.filter_map(|known| Some((known.id, known.clock?.ahead_ms))).collect()
+        let offset = |known: &gossip::RemoteMember| {
+            Some((known.id, known.clock?.origin_ms.saturating_sub(members.time.own_ms()?)))
+        };
+        members.others.values().filter(|known| known.up).filter_map(offset).collect()
     }
 
     /// By how many milliseconds the slowest clock of a member is behind this node's.

@@ -299,6 +299,7 @@ impl Control {
         if members.rolled_back {
             self.core.forget_votes();
         }
+        self.core.persist_time();
         self.seed_calls.tick(&mut self.core);
         let Phase::Member(members) = &mut self.core.phase else { return };
         let moved = if changed { members.moved() } else { return };

@@ -73,7 +73,9 @@ pub use log::checkpoint::Counters;
 pub use repair::dump::{dump, is_foreign};
 pub use repair::live::LiveRecord;
 pub use repair::salvage::{SalvageReport, salvage};
-pub use restore_guard::file::{NonceChoice, PreviousProcess, RestoreFile, RestoreFileError};
+pub use restore_guard::file::{
+    NonceChoice, PreviousProcess, RestoreFile, RestoreFileError, boot_id,
+};
 pub use restore_guard::rollback::{ProcessEnd, Witness, note_end};
 pub use saved_journal::{JournalEnd, SavedJournal};
 pub use store::capacity::Footprint;

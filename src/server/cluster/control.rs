@@ -425,9 +425,7 @@ impl ControlLoop {
             let now = self.context.clock.system();
             self.control.set_wall_clock(now.wall_ms);
             self.control.step(now.elapsed, event, &mut effects);
-            if let Some(origin_ms) = self.control.time_origin_ms() {
-                self.context.clock.set_origin(origin_ms);
-            }
+            self.context.clock.follow(&self.control, now);
             // A client that hears of a change may rely on it at once, so the shards get their view first.
             effects.sort_by_key(|effect| matches!(effect, Effect::Answer(..)));
             for effect in effects {

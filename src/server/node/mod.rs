@@ -183,6 +183,7 @@ impl Node {
         control.set_timeout_factor(options.timeout_factor);
         control.set_listen_addr(addr);
         control.set_redis_off(!config.fronts.redis);
+        let clock = Clock::start_for(&mut control);
         let ends = log_ends(&prepared);
         let parameters =
             StartParameters { id, member: was_member, pages_named: config.pages.is_some() };
@@ -214,7 +215,7 @@ impl Node {
             startup_gate: StartupGate::new(FIRST_CONTACT_TIMEOUT * options.timeout_factor),
             progress: Progress::new(directory.shards),
             timeout_factor: options.timeout_factor,
-            clock: Clock::start(),
+            clock,
             clock_offsets: Mutex::default(),
             first_client_id: rand::random_range(1..1 << 52),
             identity: Mutex::new(Identity { id, ring: None, view: None, addr: advertise }),

@@ -12,11 +12,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use ringdove_core::control::CLOCK_TOLERANCE_MS;
+use ringdove_core::control::{CLOCK_TOLERANCE_MS, Control, MachineBoot};
 use ringdove_core::shard::event::Now;
+use ringdove_core::storage::boot_id;
 use ringdove_io::rt;
 
-/// The origin before the members' time is known.
+/// The origin before the control machine has given one.
 const UNKNOWN: i64 = i64::MIN;
 
 /// The clock of one node: monotonic time since the start, and wall-clock time. Clones share their
@@ -27,7 +28,7 @@ pub(in crate::server) struct Clock {
     start: Duration,
     /// The agreed time at `start`, in milliseconds since 1970.
     origin_ms: Arc<AtomicI64>,
-    /// The two ends of a channel that is closed once the origin is known.
+    /// The two ends of a channel that is closed once the clock has been compared with others.
     unchecked: async_channel::Sender<Infallible>,
     checked: async_channel::Receiver<Infallible>,
 }
@@ -37,6 +38,21 @@ impl Clock {
         let (unchecked, checked) = async_channel::bounded(1);
         let origin_ms = Arc::new(AtomicI64::new(UNKNOWN));
         Clock { start: rt::since_boot(), origin_ms, unchecked, checked }
+    }
+
+    /// Starts the clock of a node, at the time that its control machine has saved.
+    pub(in crate::server) fn start_for(control: &mut Control) -> Self {
+        let clock = Clock::start();
+        let uptime_ms = clock.start.as_millis() as u64;
+        match boot_id() {
+            Ok(id) => control
+                .set_machine_boot(MachineBoot { id: u128::from_le_bytes(id) as u64, uptime_ms }),
+            Err(error) => log::warn!(
+                "the machine's boot ID cannot be read, so a restart will forget the members' time: {error}"
+            ),
+        }
+        clock.follow(control, clock.system());
+        clock
     }
 
     /// The time with the uncorrected system clock, which members compare.
@@ -68,11 +84,20 @@ impl Clock {
         self.now().wall_ms
     }
 
-    /// Sets the time on which the members agree.
-    pub(in crate::server) fn set_origin(&self, origin_ms: i64) {
-        if self.origin_ms.swap(origin_ms, Ordering::AcqRel) == UNKNOWN {
-            self.unchecked.close();
+    /// Uses the time that the control machine has chosen. `system` is a reading of [`Clock::system`].
+    pub(in crate::server) fn follow(&self, control: &Control, system: Now) {
+        match control.time_origin_ms() {
+            Some(origin_ms) => self.set_checked_origin(origin_ms),
+            None => {
+                let origin_ms = control.unchecked_time_origin_ms(system.elapsed, system.wall_ms);
+                self.origin_ms.store(origin_ms, Ordering::Release);
+            }
         }
+    }
+
+    fn set_checked_origin(&self, origin_ms: i64) {
+        self.origin_ms.store(origin_ms, Ordering::Release);
+        self.unchecked.close();
     }
 
     /// Waits until the clock has been compared with those of other members. No lane opens before
@@ -94,7 +119,7 @@ mod tests {
         let clock = Clock::start();
         assert_eq!(block_on(poll_once(clock.wait_until_checked())), None);
         for origin_ms in [1_000_000, 1 << 50] {
-            clock.clone().set_origin(origin_ms);
+            clock.clone().set_checked_origin(origin_ms);
             let now = clock.now();
             assert_eq!(now.wall_ms, origin_ms as u64 + now.elapsed.as_millis() as u64);
         }

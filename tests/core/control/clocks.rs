@@ -1,4 +1,8 @@
-//! The time that members use when the clock of one of them is wrong.
+//! The time that members use when some of their clocks are wrong.
+
+use std::ops::Range;
+
+use ringdove_core::control::Event;
 
 use super::net::{Net, finding, seconds};
 use crate::machines::WALL_START_MS;
@@ -86,6 +90,107 @@ fn all_nodes_follow_when_most_clocks_are_set() {
             assert!(error_ms(&net, place).is_some_and(|ms| ms.abs_diff(60_000) < 20), "{count}");
         }
     }
+}
+
+/// A cluster whose machines have a boot ID, so that its nodes save their time.
+fn booted(seed: u64, count: usize) -> Net {
+    let mut net = Net::empty(seed);
+    net.add_all(count, &Vec::from_iter(0..count));
+    (0..count).for_each(|place| net.boot(place));
+    assert!(net.run_until(seconds(30.0), Net::settled));
+    keeps_time(&mut net);
+    net
+}
+
+fn reboot(net: &mut Net, places: Range<usize>) {
+    places.clone().for_each(|place| net.kill(place));
+    net.run(20.0);
+    places.for_each(|place| net.boot(place));
+}
+
+#[test]
+fn a_minority_that_is_cut_off_keeps_its_time_and_says_so() {
+    for ahead_ms in [7_200_000, -7_200_000] {
+        let mut net = booted(6, 12);
+        for node in &mut net.nodes[..4] {
+            (node.wall_ahead_ms, node.part) = (ahead_ms, 1);
+        }
+        keeps_time(&mut net);
+        (0..4).for_each(|place| net.kill(place));
+        (0..4).for_each(|place| net.start(place));
+        keeps_time(&mut net);
+        let found = finding(&net, 0, "clock-differs").expect("its own clock");
+        let direction = if ahead_ms > 0 { "ahead of" } else { "behind" };
+        assert!(found.what.contains(&format!("{direction} the time that n1 uses.")), "{found:?}");
+        assert!(found.what.contains("keeps its time until most members"), "{found:?}");
+        net.run(30.0);
+        assert_eq!(finding(&net, 4, "clock-differs"), None);
+    }
+}
+
+#[test]
+fn small_steps_of_a_clock_that_is_cut_off_do_not_add_up() {
+    let mut net = booted(7, 3);
+    net.nodes[0].part = 1;
+    net.run(5.0);
+    for _ in 0..5 {
+        net.nodes[0].wall_ahead_ms += 900;
+        keeps_time(&mut net);
+    }
+}
+
+#[test]
+fn a_minority_whose_machines_reboot_finds_its_time_whether_or_not_its_clocks_were_set() {
+    for ahead_ms in [7_200_000, -7_200_000] {
+        for is_set in [false, true] {
+            let mut net = booted(8, 5);
+            for node in &mut net.nodes[..2] {
+                (node.wall_ahead_ms, node.part) = (ahead_ms, 1);
+            }
+            keeps_time(&mut net);
+            (0..2).for_each(|place| net.kill(place));
+            if is_set {
+                net.nodes.iter_mut().for_each(|node| node.wall_ahead_ms = 0);
+            }
+            reboot(&mut net, 0..2);
+            keeps_time(&mut net);
+        }
+    }
+}
+
+#[test]
+fn a_node_that_has_guessed_the_time_corrects_it_before_it_uses_a_member() {
+    let mut net = booted(9, 5);
+    (0..2).for_each(|place| net.kill(place));
+    for node in &mut net.nodes[..2] {
+        (node.wall_ahead_ms, node.part) = (7_200_000, 1);
+    }
+    reboot(&mut net, 0..2);
+    net.run(5.0);
+    assert!(error_ms(&net, 0).is_some_and(|ms| ms > 7_000_000), "nothing tells the time");
+    // Node 0 hears the others before they hear it.
+    net.nodes[0].part = 0;
+    net.cut.extend((2..5).map(|other| (0, other)));
+    let members = Vec::from_iter((2..5).map(|it| net.machine(it).view().expect("a member").me));
+    members.iter().for_each(|member| net.step(0, Event::Lane(*member, true)));
+    let uses_member = |net: &Net| {
+        let view = net.nodes[0].view.as_ref().expect("a member");
+        members.iter().any(|member| view.is_up(*member))
+    };
+    assert!(!net.run_until(seconds(3.0), uses_member));
+    net.cut.clear();
+    assert!(net.run_until(seconds(10.0), uses_member));
+    assert!(error_ms(&net, 0).is_some_and(|ms| ms.abs() < 20));
+}
+
+#[test]
+fn a_large_cluster_ignores_a_minority_and_follows_a_majority() {
+    let mut net = booted(10, 70);
+    net.nodes[..35].iter_mut().for_each(|node| node.wall_ahead_ms = 60_000);
+    keeps_time(&mut net);
+    net.nodes[35..45].iter_mut().for_each(|node| node.wall_ahead_ms = 60_000);
+    let follows = |net: &Net| (0..70).all(|it| net.time_error_ms(it).is_some_and(|ms| ms > 59_900));
+    assert!(net.run_until(seconds(30.0), follows));
 }
 
 #[test]

@@ -19,7 +19,7 @@ use std::thread;
 use ringdove_protocol::rules::Rule;
 use ringdove_protocol::testing::guards::sole_guard;
 
-use crate::{Options, Profile, Violation, discovery, register, run};
+use crate::{Options, Profile, Violation, clocks, discovery, register, run};
 
 /// Rules of actor ID retirement. They are tested with the profile that retires IDs all the time.
 pub const ACTOR_GC: &[Rule] = &[
@@ -292,6 +292,10 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
     }
     if rule == Rule::CopyFollowsDelay {
         return crate::copies::run(seed, broken).1;
+    }
+    if clocks::RULES.contains(&rule) {
+        let failed = clocks::run_seeds(seed..seed + 1, broken).1;
+        return Vec::from_iter(failed.map(|(_, violation)| violation));
     }
     if discovery::RULES.contains(&rule) {
         return discovery::run(seed, broken).1;

@@ -3,6 +3,7 @@
 //! It is in the library so that its tests need no second build of the simulator.
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::io::Write;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use std::time::{Duration, Instant};
 use ringdove_protocol::ring::{Feature, PROTOCOL_UNSWITCHED};
 
 use crate::batch::{ENOUGH, Exercised, replay_command, run_seeds};
-use crate::{Options, Profile, run};
+use crate::{Options, Profile, Violation, run};
 use clap::builder::RangedI64ValueParser;
 use clap::{Parser, Subcommand};
 
@@ -89,6 +90,14 @@ enum Command {
     /// Run histories in which nodes find each other through one name, and check that they end in one
     /// cluster or say why not.
     Discovery {
+        /// The seeds, as FIRST..END.
+        #[arg(long, value_parser = seeds, default_value = "0..1000")]
+        seeds: Range<u64>,
+        #[command(flatten)]
+        switch: Switch,
+    },
+    /// Run histories in which the clocks of a minority are wrong, and check that no node uses them.
+    Clocks {
         /// The seeds, as FIRST..END.
         #[arg(long, value_parser = seeds, default_value = "0..1000")]
         seeds: Range<u64>,
@@ -223,7 +232,12 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, out: &mut dyn Write) 
             replay(out, seed, options, export.as_deref())
         }
         Command::Register { seeds, switch } => run_register(out, seeds, &switch),
-        Command::Discovery { seeds, switch } => run_discovery(out, seeds, &switch),
+        Command::Discovery { seeds, switch } => {
+            report(out, crate::discovery::run_seeds(seeds, switch.broken()))
+        }
+        Command::Clocks { seeds, switch } => {
+            report(out, crate::clocks::run_seeds(seeds, switch.broken()))
+        }
         Command::Copies { seeds, switch } => {
             seeds.filter(|seed| !run_copy(out, *seed, &switch)).count() == 0
         }
@@ -303,8 +317,9 @@ fn run_register(out: &mut dyn Write, seeds: Range<u64>, switch: &Switch) -> bool
     failed.is_none()
 }
 
-fn run_discovery(out: &mut dyn Write, seeds: Range<u64>, switch: &Switch) -> bool {
-    let (seen, failed) = crate::discovery::run_seeds(seeds, switch.broken());
+/// Prints what some histories have exercised, and the first that failed. Returns whether none did.
+fn report(out: &mut dyn Write, result: (impl Display, Option<(u64, Violation)>)) -> bool {
+    let (seen, failed) = result;
     say!(out, "{seen}");
     if let Some((seed, violation)) = &failed {
         say!(out, "FAILED seed {seed}: {violation}");

@@ -20,6 +20,7 @@ pub mod canaries;
 mod checkers;
 pub mod cli;
 mod clients;
+pub mod clocks;
 mod cluster;
 pub mod copies;
 mod counts;

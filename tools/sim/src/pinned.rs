@@ -10,7 +10,7 @@ use ringdove_protocol::rules::Rule;
 use ringdove_protocol::testing::guards::sole_guard;
 
 use crate::canaries::{ALL_FEATURES, SERIAL, limit_of, violations};
-use crate::{discovery, register};
+use crate::{clocks, discovery, register};
 
 /// How many seeds are tried if the pinned one no longer fails, before `limit_of` scales that.
 const SEEDS_MAX: u64 = 1_000;
@@ -66,6 +66,8 @@ const PINNED: &[(Rule, u64)] = &[
     (Rule::NewActorAfterRollback, 2),
     (Rule::CopyFollowsDelay, 0),
     (Rule::ReadyWithData, 0),
+    (Rule::TimeByMajority, 0),
+    (Rule::TimeIsSaved, 0),
 ];
 
 #[test]
@@ -85,7 +87,7 @@ fn each_pinned_seed_fails_only_without_its_rule() {
 
 #[test]
 fn each_rule_of_consensus_has_a_script_or_a_seed() {
-    for rule in [SERIAL, register::RULES, discovery::RULES, ALL_FEATURES].concat() {
+    for rule in [SERIAL, register::RULES, discovery::RULES, clocks::RULES, ALL_FEATURES].concat() {
         let has_script = sole_guard(rule).is_some();
         assert!(has_script || PINNED.iter().any(|(other, _)| *other == rule), "{rule:?}");
     }

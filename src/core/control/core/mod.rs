@@ -146,6 +146,8 @@ impl Core {
                 committed: state.protocol,
                 state,
                 now: Duration::ZERO,
+                wall_ms: 0,
+                machine_boot: None,
                 past: None,
                 holds_protocol: false,
                 replaces_by_name: false,

@@ -19,7 +19,9 @@ use siphasher::sip128::{Hasher128, SipHasher24 as SipHasher128};
 use super::{Core, Phase};
 use crate::control::event::{Effect, Now};
 use crate::control::founding::{Founding, Pending};
+use crate::control::gossip::Basis;
 use crate::control::register::{Kept, Register};
+use crate::control::state::saved_time::SavedTime;
 
 /// How often a state that the disk refused is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -99,6 +101,21 @@ impl Core {
     pub(in crate::control) fn persist_register(&mut self) {
         if self.register.unwritten() && self.persistence.refusal.is_none() {
             self.persist(false);
+        }
+    }
+
+    /// Saves the time in use if it has changed. While the disk refuses, the next retry does that.
+    pub(in crate::control) fn persist_time(&mut self) {
+        let Phase::Member(members) = &self.phase else { return };
+        let confirmed =
+            members.time.origin_ms().filter(|_| members.time.basis() == Basis::Confirmed);
+        let Some((boot, origin_ms)) = self.me.machine_boot.zip(confirmed) else { return };
+        let time = SavedTime::new(boot, origin_ms, members.time.correction_ms(), self.me.now);
+        if self.me.state.time.is_none_or(|saved| time.outdates(&saved)) {
+            self.me.state.time = Some(time);
+            if self.persistence.refusal.is_none() {
+                self.persist(false);
+            }
         }
     }
 

@@ -136,7 +136,8 @@ impl Core {
             cannot_lead: false,
             protocols: self.me.protocols(),
             notices: codes(&self.notices),
-            wall_ms: 0,
+            wall_ms: self.me.wall_ms,
+            start_time: self.me.start_time(),
             addr_version: 1,
         };
         // A member remembers the name, so that a start without the setting does not open the cluster.

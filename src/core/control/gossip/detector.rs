@@ -23,10 +23,9 @@ use rand::seq::SliceRandom;
 use ringdove_protocol::ring::MemberNumber;
 use siphasher::sip::SipHasher24;
 
-use super::cluster_time::{Reading, origin_of};
+use super::cluster_time::{Basis, POLL_BATCH, Reading};
 use super::inquiry::{FIRST_ROUND, Inquiry, RelayedProbe};
 use super::local_member::ProbeTarget;
-use super::remote_member::ClockOffset;
 use super::{Ignored, Membership};
 use crate::control::event::{Effect, Now};
 
@@ -191,6 +190,7 @@ impl Membership {
         for of in Vec::from_iter(gone.copied()) {
             self.detector.forget(of);
             self.rumours.end(of);
+            self.time.forget(of);
         }
         let order = &mut self.detector.order;
         let known: std::collections::BTreeSet<_> = order.iter().copied().collect();
@@ -276,6 +276,7 @@ impl Membership {
             self.detector.next_call = now + DOWN_PROBE_INTERVAL;
             self.probe_down_member(now, effects);
             self.probe_unreachable(now, effects);
+            self.poll_clocks(now, effects);
         }
         if self.detector.outdated_witnesses > 0 && self.detector.next_witness <= now {
             self.detector.next_witness = now + WITNESS_INTERVAL;
@@ -406,6 +407,20 @@ impl Membership {
         cut.into_iter().for_each(|of| self.call(now, of, effects));
     }
 
+    /// Probes members whose clocks were not read recently, if the time needs a majority. In a small
+    /// cluster the regular probes do that.
+    pub(super) fn poll_clocks(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if self.is_small_cluster() || !self.time.needs_poll() {
+            return;
+        }
+        let may_answer = self.others.iter().filter(|(_, it)| it.up || it.state().is_none());
+        let unread = may_answer.map(|(of, _)| *of).filter(|of| !self.time.has_reading(*of));
+        let mut unread = Vec::from_iter(unread);
+        unread.shuffle(&mut self.random);
+        unread.truncate(POLL_BATCH);
+        unread.into_iter().for_each(|of| self.call(now, of, effects));
+    }
+
     /// Answers a probe at once.
     pub(super) fn on_probe(
         &mut self,
@@ -463,19 +478,16 @@ impl Membership {
         // After a pause of this node, the round trip would include the pause.
         if timed {
             known.round_trip.sample(took);
-            known.clock = ClockOffset::measure(beat.time_ms, self.local.wall_ms, took);
-            known.corrects_clock = beat.correction_ms != 0;
             // A release that sends no time cannot contradict this node's clock.
-            let ClockOffset { ahead_ms, error_ms } = known.clock.unwrap_or_default();
-            self.time.record(Reading {
-                member: from,
-                at: now,
-                origin_ms: origin_of(self.local.wall_ms, now).saturating_add(ahead_ms),
-                error_ms,
-                correction_ms: (!beat.clock_unchecked).then_some(beat.correction_ms),
-            });
+            let has_time = beat.time_ms > 0;
+            let time_ms = if has_time { beat.time_ms } else { self.local.wall_ms };
+            let reading = Reading::of(beat, time_ms, now, took);
+            known.clock = has_time.then_some(reading);
+            self.time.record(from, reading);
         }
+        // A node that has guessed the time uses a member only after it has read the member's time.
         if beat.seq > known.probe_before_close
+            && (timed || self.time.basis() != Basis::Guessed)
             && std::mem::take(&mut known.awaits_ack)
             && known.usable()
         {

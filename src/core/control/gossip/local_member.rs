@@ -23,6 +23,7 @@ use ringdove_protocol::wire::gossip::{
 
 use super::{Membership, rumours};
 use crate::control::event::Effect;
+use crate::control::state::saved_time::StartTime;
 
 /// What this node says of itself.
 #[derive(Debug)]
@@ -71,6 +72,8 @@ pub(in crate::control) struct LocalMember {
     pub notices: Vec<NoticeCode>,
     /// The wall clock at the present event, in milliseconds since 1970; 0 if it is unknown.
     pub wall_ms: u64,
+    /// What this process knew of the time when it became a member.
+    pub start_time: StartTime,
     /// The version counter of this node's address.
     pub addr_version: u64,
 }
@@ -218,6 +221,7 @@ impl Membership {
             time_ms: 0,
             correction_ms: 0,
             clock_unchecked: false,
+            time_guessed: false,
             latest_probe: None,
             notices: self.local.notices.clone(),
             news: Vec::new(),
@@ -244,6 +248,7 @@ impl Membership {
             time_ms: self.local.wall_ms,
             correction_ms: self.time.correction_ms(),
             clock_unchecked: self.time.is_unchecked(),
+            time_guessed: self.time.basis() == super::Basis::Guessed,
             ..beat
         };
         effects.push(Effect::Datagram(at, Datagram::Ack(beat).encode()));

@@ -62,8 +62,8 @@ use ringdove_protocol::wire::gossip::{Claim, GossipHeader, News};
 use super::event::{Effect, Now, Route};
 use super::state::Moved;
 use claims::Source;
-pub use cluster_time::CLOCK_TOLERANCE_MS;
 use cluster_time::ClusterTime;
+pub(super) use cluster_time::{Basis, origin_of};
 use detector::Detector;
 use fingerprints::Fingerprints;
 use lane_checks::LaneChecks;
@@ -188,8 +188,8 @@ impl Membership {
             ahead: None,
             to_compare: BTreeSet::new(),
             numbers: BTreeMap::new(),
+            time: ClusterTime::new(now, voice.start_time),
             local: voice,
-            time: ClusterTime::new(now),
             keys_full_until: None,
             stalled_until: Duration::ZERO,
             slow_disk_until: Duration::ZERO,
@@ -219,6 +219,8 @@ impl Membership {
         // starts at 0.
         membership.announce_alive(0);
         membership.probe_at_start(now, effects);
+        membership.time.update(now, membership.local.wall_ms, membership.others.len());
+        membership.poll_clocks(now, effects);
         membership
     }
 

@@ -14,6 +14,7 @@ use ringdove_protocol::wire::gossip::{
 };
 
 use super::Ignored;
+use super::cluster_time::Reading;
 use crate::control::event::Now;
 use crate::control::state::Moved;
 
@@ -107,10 +108,8 @@ pub(in crate::control) struct RemoteMember {
     protocols: Option<(u64, Protocols)>,
     /// The codes of its most severe notices.
     pub notices: Vec<NoticeCode>,
-    /// The offset of its wall clock, as its last ack showed it.
-    pub clock: Option<ClockOffset>,
-    /// Whether it uses the time of other members instead of its wall clock.
-    pub corrects_clock: bool,
+    /// Its wall clock, as its last ack showed it.
+    pub clock: Option<Reading>,
     /// Whether it says that it has no memory for new keys.
     pub keys_full: bool,
     /// Why it says that it does not store writes in time.
@@ -173,7 +172,6 @@ impl RemoteMember {
             protocols: None,
             notices: Vec::new(),
             clock: None,
-            corrects_clock: false,
             keys_full: false,
             stall: None,
             stalled_since: now,
@@ -379,26 +377,6 @@ impl RemoteMember {
             contact: self.essentials.map_or(FactVersion::default(), |it| it.stamp),
             details: self.details.as_ref().map_or(FactVersion::default(), |it| it.stamp),
         }
-    }
-}
-
-/// How far the wall clock of a member is ahead of this node's.
-#[derive(Debug, Clone, Copy, Default)]
-pub(in crate::control) struct ClockOffset {
-    /// The estimate in milliseconds; negative if the member's clock is behind.
-    pub ahead_ms: i64,
-    /// By how much the estimate can be wrong.
-    pub error_ms: u64,
-}
-
-impl ClockOffset {
-    /// The offset shown by an ack that carries the time `theirs_ms` and arrived at `mine_ms`.
-    /// `None` if either time is unknown.
-    pub fn measure(theirs_ms: u64, mine_ms: u64, round_trip: Duration) -> Option<Self> {
-        let error_ms = round_trip.as_millis() as u64 / 2;
-        let ahead_ms = i128::from(theirs_ms) + i128::from(error_ms) - i128::from(mine_ms);
-        let ahead_ms = i64::try_from(ahead_ms).ok()?;
-        (theirs_ms > 0 && mine_ms > 0).then_some(ClockOffset { ahead_ms, error_ms })
     }
 }
 

@@ -84,6 +84,7 @@ fn beat(head: GossipHeader, seq: u64) -> Heartbeat {
         space: None,
         correction_ms: 0,
         clock_unchecked: false,
+        time_guessed: false,
         latest_probe: None,
         notices,
         news,

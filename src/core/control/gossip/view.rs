@@ -40,7 +40,9 @@ impl Membership {
                 (known.lane, known.lane_since) = (Some(open), now);
             }
             (self.changed, self.next_publish) = (true, Duration::ZERO);
-            if !open {
+            // The member's ack may bring a confirmed time, which must replace a guess before this
+            // node expires anything with the member's help.
+            if !open || self.time.basis() == super::Basis::Guessed {
                 known.awaits_ack = true;
                 known.probe_before_close = self.detector.seq;
             }

@@ -23,6 +23,7 @@ use super::event::{Dialled, Now};
 use super::ring_analysis::member_names::command_name;
 use super::ring_analysis::zones::final_zone;
 use super::state::proposal::seeds_hash;
+use super::state::saved_time::{MachineBoot, StartTime};
 use super::state::{ControlConfig, ControlState};
 use seeds::Seeds;
 
@@ -37,6 +38,10 @@ pub(super) struct LocalNode {
     /// A random number that this process drew when it started.
     pub process_nonce: u64,
     pub now: Now,
+    /// The system clock in milliseconds since 1970; 0 if the machine is given none.
+    pub wall_ms: u64,
+    /// The boot of the machine, if the server knows it.
+    pub machine_boot: Option<MachineBoot>,
     /// The earlier IDs and the remembered ring that this node's hellos carry.
     pub past: Option<NodeHistory>,
     /// What came of TCP connections to addresses that do not answer.
@@ -76,6 +81,11 @@ impl LocalNode {
             seeds: self.founding_terms(),
             share: self.state.share,
         })
+    }
+
+    /// What this node knows of the time without other members.
+    pub(super) fn start_time(&self) -> StartTime {
+        StartTime { boot: self.machine_boot, saved: self.state.time }
     }
 
     /// The hash of what founders must have in common: their seed list, or only their number if they

@@ -108,15 +108,9 @@ pub(in crate::control) enum Problem {
     SwitchWaits { why: Holdback, names: Vec<String>, off: Vec<Feature> },
     /// A node does not speak the protocol that the cluster has switched to.
     TooOld { name: String, addr: SocketAddr, protocol: u16 },
-    /// The wall clock of a member is ahead of another one, or behind it.
-    /// `corrected` names the one of the two that does not use its own clock.
-    ClockDiffers {
-        name: String,
-        than: String,
-        by: Duration,
-        ahead: bool,
-        corrected: Option<String>,
-    },
+    /// The wall clock of a member is ahead of the time that this node uses, or behind it. `than` says
+    /// whose time that is.
+    ClockDiffers { name: String, than: String, by: Duration, ahead: bool, effect: ClockEffect },
     /// Another member has notices with these codes. The severity is that of the worst.
     NoticesOfMember { name: String, addr: SocketAddr, codes: Vec<String>, severity: Severity },
     /// This node has another address than in the ring, and has not heard these members since its
@@ -223,6 +217,17 @@ pub(in crate::control) enum Problem {
         with_zone: Option<Copies>,
         example: ZoneChange,
     },
+}
+
+/// What a member does about its wrong clock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::control) enum ClockEffect {
+    /// It uses the time on which most members agree.
+    Corrected,
+    /// It uses the same time as this node, but no majority of the members confirms that time.
+    Ignored,
+    /// It uses another time than this node.
+    OtherTime,
 }
 
 /// Why the switch to a newer protocol waits. Reasons that need an operator come first.

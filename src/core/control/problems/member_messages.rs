@@ -8,7 +8,7 @@ use ringdove_protocol::ring::Feature;
 use ringdove_protocol::shell;
 use ringdove_protocol::wire::PROTOCOL_MAX;
 
-use super::kinds::{Holdback, Problem};
+use super::kinds::{ClockEffect, Holdback, Problem};
 use crate::control::ring_analysis::member_names::listed;
 
 /// The fact, the effect and the remedy of a problem; `None` if its text is not in this module.
@@ -20,15 +20,18 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
             "That node is refused.",
             format!("Upgrade ringdove on {name}, and start it again."),
         ),
-        Problem::ClockDiffers { name, than, by, ahead, corrected } => {
+        Problem::ClockDiffers { name, than, by, ahead, effect } => {
             let direction = if *ahead { "ahead of" } else { "behind" };
-            let effect = match corrected {
-                Some(name) => format!("{name} expires nothing by its own clock, and uses the cluster's time."),
-                None => "Values can expire that much too early or too late, and Redis clients may read the older of two siblings."
+            let effect = match effect {
+                ClockEffect::Corrected => format!("{name} expires nothing by its own clock, and uses the cluster's time."),
+                ClockEffect::Ignored => format!(
+                    "{name} expires nothing by its own clock, and keeps its time until most members answer and agree on another."
+                ),
+                ClockEffect::OtherTime => "Values can expire that much too early or too late, and Redis clients may read the older of two siblings."
                     .to_owned(),
             };
             return Some([
-                format!("The clock of {name} is {} {direction} that of {than}.", length(*by)),
+                format!("The clock of {name} is {} {direction} {than}.", length(*by)),
                 effect,
                 "Synchronize the clocks of all members, for example with NTP.".to_owned(),
             ]);

@@ -28,7 +28,7 @@ mod zones;
 
 pub(super) use cluster_seen::ClusterSeen;
 pub(super) use diagnosis::Diagnosis;
-pub(super) use kinds::{Holdback, Problem, RetirementBlocker};
+pub(super) use kinds::{ClockEffect, Holdback, Problem, RetirementBlocker};
 pub use messages::SECURE;
 
 use ringdove_protocol::ring::{MemberNumber, Ring};

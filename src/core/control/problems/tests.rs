@@ -9,7 +9,7 @@ use ringdove_protocol::wire::datagram::{ClusterSize, JoinRefusal};
 use ringdove_protocol::wire::gossip::{DiskState, StallCause};
 
 use super::cluster_seen::ClusterSeen;
-use super::kinds::{Holdback, Problem, Rejoin, RetirementBlocker, Stall, ZoneChange};
+use super::kinds::{ClockEffect, Holdback, Problem, Rejoin, RetirementBlocker, Stall, ZoneChange};
 use super::recovery_advice::RecoveryAdvice;
 use crate::control::founding::Waiting;
 use crate::control::local_node::notice::Severity;
@@ -220,10 +220,10 @@ fn samples() -> Vec<Problem> {
         Problem::TooOld { name: name.clone(), addr, protocol: 7 },
         Problem::ClockDiffers {
             name: name.clone(),
-            than: "most members".to_owned(),
+            than: "that of most members".to_owned(),
             by: Duration::from_secs(3),
             ahead: true,
-            corrected: Some(name.clone()),
+            effect: ClockEffect::Ignored,
         },
         Problem::NoticesOfMember {
             name: name.clone(),

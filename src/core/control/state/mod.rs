@@ -1,10 +1,12 @@
 //! What the control machine is started with: the operator's options, and its saved state.
-//! `proposal` is the part of that state that records the vote for a first ring.
+//! `proposal` is the part of that state that records the vote for a first ring, and
+//! `saved_time` the part that records the time in use.
 //!
 //! Invariants: a node ID is used by one directory only. The boot counter, a vote and a ring are
 //! fsynced before anything that depends on them leaves the machine.
 
 pub(super) mod proposal;
+pub(super) mod saved_time;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -25,6 +27,7 @@ use thiserror::Error;
 
 use super::register::{Founders, Kept, Votes, refound};
 use proposal::Proposal;
+use saved_time::SavedTime;
 
 /// The most nodes that found a cluster together.
 const MAX_SEEDS: usize = 256;
@@ -179,6 +182,9 @@ pub struct ControlState {
     /// serialized while false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_filling: bool,
+    /// The time that this node used. Not serialized until most members have agreed on one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub time: Option<SavedTime>,
 }
 
 /// What a node remembers of earlier IDs.
@@ -283,6 +289,7 @@ impl ControlState {
             protocol: 0,
             cluster_name: String::new(),
             is_filling: false,
+            time: None,
         }
     }
 
@@ -326,7 +333,14 @@ impl ControlState {
         // The restore-detection file may have counted starts that the backup has not.
         let boot = self.boot.max(file.map_or(0, |file| file.boot));
         let cluster_name = std::mem::take(&mut self.cluster_name);
-        *self = ControlState { boot, bound, contacts, cluster_name, ..ControlState::new(random) };
+        *self = ControlState {
+            boot,
+            bound,
+            contacts,
+            cluster_name,
+            time: self.time,
+            ..ControlState::new(random)
+        };
         self.former = Some(former);
     }
 

@@ -342,7 +342,7 @@ fn line_crc(header: &[u8], said: &[u8]) -> u32 {
 
 /// The kernel's ID of the current boot. Without it, a file that is not on tmpfs could survive a
 /// power loss that removed the tail of a log.
-fn boot_id() -> io::Result<[u8; 16]> {
+pub fn boot_id() -> io::Result<[u8; 16]> {
     let text = fs::read_to_string(BOOT_ID)?;
     let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();
     let id = u128::from_str_radix(&digits, 16).map_err(io::Error::other)?;

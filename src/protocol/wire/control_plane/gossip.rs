@@ -589,6 +589,10 @@ pub struct Heartbeat {
     /// In an answer, whether the sender has yet to compare its clock with others after its start.
     #[serde(rename = "u", default, skip_serializing_if = "std::ops::Not::not")]
     pub clock_unchecked: bool,
+    /// In an answer, whether the sender has chosen its time without a majority of the members.
+    /// Earlier releases do not send this.
+    #[serde(rename = "g", default, skip_serializing_if = "std::ops::Not::not")]
+    pub time_guessed: bool,
     /// In the answer to a probe that is out of order, the receiver's latest probe. Earlier releases do
     /// not answer such a probe.
     #[serde(rename = "q", default, skip_serializing_if = "Option::is_none")]

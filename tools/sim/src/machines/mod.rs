@@ -17,7 +17,10 @@ use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
-use ringdove_core::control::{Control, ControlConfig, ControlState, Effect, Event, Outcome, Route};
+use ringdove_core::control::{
+    CLOCK_TOLERANCE_MS, Control, ControlConfig, ControlState, Effect, Event, MachineBoot, Outcome,
+    Route,
+};
 use ringdove_protocol::causality::Actor;
 use ringdove_protocol::ring::{MemberNumber, NodeId, View};
 use ringdove_protocol::wire::control::ControlMessage;
@@ -91,6 +94,8 @@ pub(crate) struct Node {
     pub(crate) machine: Option<Control>,
     start: u64,
     pub(crate) born: Duration,
+    /// The ID of the machine's boot, and when it was. Without one the node saves no time.
+    booted: Option<(u64, Duration)>,
     /// How far the node's monotonic clock is ahead of its uptime.
     pub(crate) skew: Duration,
     /// How far the node's wall clock is ahead of the true time.
@@ -187,6 +192,7 @@ impl<W: Observer> Machines<W> {
                 machine: None,
                 start: 0,
                 born: Duration::ZERO,
+                booted: None,
                 skew: Duration::ZERO,
                 wall_ahead_ms: 0,
                 holds_protocol: false,
@@ -208,6 +214,12 @@ impl<W: Observer> Machines<W> {
         self.queue.insert((self.now + after.max(LEAST), self.order), item);
     }
 
+    /// Boots a machine, and starts its process.
+    pub(crate) fn boot(&mut self, at: usize) {
+        self.nodes[at].booted = Some((self.rng.bits(), self.now));
+        self.start(at);
+    }
+
     pub(crate) fn start(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         assert!(node.machine.is_none(), "started twice");
@@ -215,6 +227,10 @@ impl<W: Observer> Machines<W> {
         let machine = node.machine.insert(machine.expect("a fine configuration"));
         machine.set_hold_protocol(node.holds_protocol);
         machine.set_replace_by_name(node.replaces_by_name);
+        if let Some((id, booted)) = node.booted {
+            let uptime_ms = (self.now - booted).as_millis() as u64;
+            machine.set_machine_boot(MachineBoot { id, uptime_ms });
+        }
         (node.start, node.born, node.paused) = (node.start + 1, self.now, Duration::ZERO);
         node.view = None;
         self.step(at, Event::Tick);
@@ -301,6 +317,20 @@ impl<W: Observer> Machines<W> {
     /// The clock time at a node.
     fn clock(&self, at: usize) -> Duration {
         self.now - self.nodes[at].born + self.nodes[at].skew
+    }
+
+    /// How far the time that a node's shards would use is ahead of the true time; `None` if it does
+    /// not run.
+    pub(crate) fn time_error_ms(&self, at: usize) -> Option<i64> {
+        let node = &self.nodes[at];
+        let machine = node.machine.as_ref()?;
+        let true_ms = WALL_START_MS + self.now.as_millis() as u64;
+        let wall_ms = true_ms.saturating_add_signed(node.wall_ahead_ms);
+        let unchecked = || machine.unchecked_time_origin_ms(self.clock(at), wall_ms);
+        let origin_ms = machine.time_origin_ms().unwrap_or_else(unchecked);
+        let error_ms = origin_ms + self.clock(at).as_millis() as i64 - true_ms as i64;
+        let uses_own_clock = error_ms.abs_diff(node.wall_ahead_ms) <= CLOCK_TOLERANCE_MS;
+        Some(if uses_own_clock { node.wall_ahead_ms } else { error_ms })
     }
 
     /// Passes an event to a machine, and carries out its effects.
