@@ -219,7 +219,10 @@ fn a_request_without_a_level_follows_the_policy_of_its_bucket() {
     assert_eq!(http.post("set/carts/ann", &put).ok()["short"], true);
     let page = json!({"members": [{"name": "tea"}], "next": "", "count": 1, "short": true});
     assert_eq!(http.get("set/carts/ann").ok(), page);
-    for refused in ["set/other/ann", "set/carts/ann?w=quorum", "set/carts/ann?r=quorum"] {
+    // A read level leaves the policy's options to a write, but not to a read.
+    assert_eq!(http.post("set/carts/ann?r=quorum", &put).ok()["short"], true);
+    assert_eq!(http.get("set/carts/ann?r=quorum").error(), "503 level_not_met");
+    for refused in ["set/other/ann", "set/carts/ann?w=quorum"] {
         assert_eq!(http.post(refused, &put).error(), "503 level_not_met", "{refused}");
     }
 }
