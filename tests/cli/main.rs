@@ -8,6 +8,7 @@ mod apart;
 mod backup;
 mod bench;
 mod bucket;
+mod bucket_map;
 mod changes;
 mod clocks;
 mod conditions;
@@ -603,7 +604,11 @@ fn the_tour_does_what_it_tells() {
     for part in ["tea, milk, bread", "Why they conflict", "That was it"] {
         assert!(ended.out.contains(part), "{part}: {}", ended.out);
     }
-    assert!(!ended.out.contains("No answer from"), "{}", ended.out);
+    assert!(
+        !["No answer from", "not final"].iter().any(|it| ended.out.contains(it)),
+        "{}",
+        ended.out
+    );
     let small = run(&["demo", "--tour", "--nodes", "3"]).with(2);
     assert!(small.err.contains("five nodes"), "{}", small.err);
 }

@@ -14,7 +14,7 @@ use super::upgrades::{metrics, until_shown, until_switched};
 use crate::tools::real_deadlines;
 
 /// Sends inline Redis commands whose replies have one line each, and returns those.
-fn redis(addr: &str, commands: &[String]) -> Vec<String> {
+pub(super) fn redis(addr: &str, commands: &[String]) -> Vec<String> {
     let mut stream = TcpStream::connect(addr).expect("it listens");
     stream.write_all((commands.join("\r\n") + "\r\n").as_bytes()).expect("sent");
     BufReader::new(stream).lines().take(commands.len()).map(|line| line.expect("a reply")).collect()

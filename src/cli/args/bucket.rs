@@ -13,7 +13,7 @@ Examples:
   ringdove bucket list
   ringdove bucket used
   ringdove bucket unset carts
-  ringdove bucket map 0 serial:apps
+  ringdove bucket map 0 serial:apps --copy-keys
 
 A bucket's policy applies to all requests that name no level, from any client: Redis, HTTP, Rust or
 this command. Buckets need not be created, and one without a policy uses quorums.";
@@ -58,6 +58,8 @@ pub(crate) enum BucketCommand {
         /// The bucket that their keys are in from now on
         #[arg(id = "mapped_bucket", value_name = "BUCKET")]
         bucket: String,
+        #[command(flatten)]
+        options: MapOptions,
     },
     /// Make a Redis database stand for its own bucket again
     #[command(after_help = "Examples:\n  ringdove bucket unmap 0")]
@@ -65,17 +67,35 @@ pub(crate) enum BucketCommand {
         /// The number, as `bucket list` shows it
         #[arg(value_parser = value_parser!(i64).range(0..DATABASES))]
         database: i64,
+        #[command(flatten)]
+        options: MapOptions,
     },
+}
+
+/// What becomes of the keys of a database that gets another bucket.
+#[derive(Debug, Clone, Copy, Args)]
+pub(crate) struct MapOptions {
+    /// Copy the keys of the database into its new bucket, which must have none. Without this flag
+    /// they are hidden from the database
+    #[arg(long)]
+    pub copy_keys: bool,
+    /// Do not ask if the database has keys. Only a terminal is asked
+    #[arg(long)]
+    pub yes: bool,
 }
 
 const MAP_EXAMPLES: &str = "\
 Examples:
-  ringdove bucket map 0 serial:apps    programs get lists and transactions in database 0
-  ringdove bucket map 1 sessions       database 1 has the keys of the bucket sessions
+  ringdove bucket map 0 serial:apps --copy-keys   database 0 keeps its keys, and gets lists
+  ringdove bucket map 1 sessions                  database 1 shows the keys of sessions instead
 
-A serial bucket needs a majority of its replicas for every command, and does not grow with the
-cluster. No key is moved or deleted: those of the old bucket are hidden from this database until
-`ringdove bucket unmap`. Open connections follow, and a transaction that has begun is aborted.";
+A serial bucket has lists and transactions, but needs a majority of its replicas for every command,
+and does not grow with the cluster.
+
+The old bucket keeps its keys. Stop the programs that write to it before you use --copy-keys. If
+keys are changed or deleted during the copy, the command names them and exits with 1.
+
+Open connections follow, and a transaction that has begun is aborted.";
 
 const SET_EXAMPLES: &str = "\
 Examples:

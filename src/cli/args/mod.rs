@@ -38,7 +38,7 @@ use ringdove_protocol::timeouts::TimeoutFactor;
 
 pub(crate) use backup::{BackupArgs, DataArgs, RestoreArgs, VerifyArgs};
 pub(crate) use bench::BenchArgs;
-pub(crate) use bucket::{BucketCommand, PolicyArgs, SetPolicyArgs};
+pub(crate) use bucket::{BucketCommand, MapOptions, PolicyArgs, SetPolicyArgs};
 #[cfg(feature = "http")]
 pub(crate) use cluster::ConsoleArgs;
 pub(crate) use cluster::{
@@ -50,7 +50,7 @@ pub(crate) use data::{
     LinesFormat, OptionArgs, PutArgs, ReadArgs, WriteArgs,
 };
 pub(crate) use history::{HistoryArgs, RevertArgs};
-pub(crate) use keys::{BoundArgs, ExportArgs, ExportFormat, ImportArgs, KeysArgs};
+pub(crate) use keys::{BoundArgs, ExportArgs, ExportFormat, ImportArgs, KeysArgs, PaceArgs};
 #[cfg(target_os = "linux")]
 pub(crate) use lease::RunArgs;
 pub(crate) use lease::{AcquireArgs, HeldArgs, LeaseArgs, LeaseCommand, LeaseName};
@@ -351,6 +351,7 @@ mod tests {
         "conditions",
         "conflicts",
         "context",
+        "copy_keys",
         "coordinator",
         "count",
         "cursor",

@@ -2,7 +2,8 @@
 
 use ringdove_protocol::ring::{BucketPattern, BucketPolicy, EventClasses, Policies};
 
-use super::{databases, keys};
+use super::databases::{self, Mapping};
+use super::keys;
 use crate::cli::args::{BucketCommand, Common, Format, PolicyArgs, SetPolicyArgs};
 use crate::cli::connection::connect;
 use crate::cli::error::CliError;
@@ -10,6 +11,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::output::confirm::confirm;
 use crate::cli::render;
+use crate::cli::requests::redis_settings::redis_settings;
 
 /// Runs a subcommand of `bucket`.
 pub(crate) async fn bucket(
@@ -26,10 +28,14 @@ pub(crate) async fn bucket(
         BucketCommand::Unset { pattern, yes } => {
             change(common, Change { pattern, policy: None, is_confirmed: *yes }, output).await
         }
-        BucketCommand::Map { database, bucket } => {
-            databases::map(common, *database, Some(bucket), output).await
+        BucketCommand::Map { database, bucket, options } => {
+            let mapping = Mapping { database: *database, bucket: Some(bucket), options: *options };
+            databases::map(common, mapping, output).await
         }
-        BucketCommand::Unmap { database } => databases::map(common, *database, None, output).await,
+        BucketCommand::Unmap { database, options } => {
+            let mapping = Mapping { database: *database, bucket: None, options: *options };
+            databases::map(common, mapping, output).await
+        }
         BucketCommand::List => list(common, output).await,
         BucketCommand::Used => keys::buckets(common, output).await,
     }
@@ -49,7 +55,7 @@ fn policy_of(args: &SetPolicyArgs) -> BucketPolicy {
 async fn list(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
     let client = connect(common).await?;
     let policies = client.policies().await?;
-    let redis = databases::redis_settings(&client).await?;
+    let redis = redis_settings(&client).await?;
     match output.format {
         Format::Json => output.print(render::buckets_json(&policies, &redis)),
         Format::Table if policies.is_empty() => output.print(

@@ -1,39 +1,39 @@
 //! `bucket map` and `bucket unmap`: choose the bucket that a Redis database stands for.
 
-use ringdove_client::{InvalidRequest, RequestError};
+use ringdove_client::RequestError;
 use ringdove_protocol::key::{Key, is_serial_bucket};
+use ringdove_protocol::ring::database_of;
 use ringdove_protocol::ring::steps::SettingChange;
-use ringdove_protocol::ring::{RedisSettings, database_of};
 use ringdove_protocol::wire::{
     ActivityQuery, Answer, ChangeOutcome, ClusterAnswer, ClusterRequest, KeyBounds, Request,
     Response,
 };
 
-use crate::cli::args::{Common, Format};
+use super::bucket_copy::BucketCopy;
+use crate::cli::args::{Common, Format, MapOptions};
 use crate::cli::connection::{Client, connect, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
+use crate::cli::output::confirm::confirm_at_terminal;
 use crate::cli::render;
 use crate::cli::requests::key_pages::{KeyPages, KeyRange};
+use crate::cli::requests::redis_settings::redis_settings;
 
-/// The cluster's settings for Redis clients. A node of an earlier release has the default ones.
-pub(super) async fn redis_settings(client: &Client) -> Result<RedisSettings, CliError> {
-    match client.execute(Request::Cluster(ClusterRequest::RedisSettings)).await {
-        Ok(Response::ClusterAnswer(ClusterAnswer::RedisSettings(settings))) => Ok(settings),
-        Ok(_) => Err(wrong_answer()),
-        Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) => {
-            Ok(RedisSettings::default())
-        }
-        Err(error) => Err(error.into()),
-    }
+const NOTHING_CHANGED: &str = "nothing was changed";
+
+/// A new bucket for a database.
+pub(super) struct Mapping<'a> {
+    pub(super) database: i64,
+    /// `None` for the database's own bucket.
+    pub(super) bucket: Option<&'a str>,
+    pub(super) options: MapOptions,
 }
 
-/// Makes a database stand for a bucket, or with `None` for its own.
+/// Makes a database stand for a bucket.
 pub(super) async fn map(
     common: &Common,
-    database: i64,
-    bucket: Option<&str>,
+    Mapping { database, bucket, options }: Mapping<'_>,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     if let Some(bucket) = bucket {
@@ -45,8 +45,48 @@ pub(super) async fn map(
     let old = settings.bucket_of(database).expect("the number was checked");
     settings.map(database, bucket);
     let new = settings.bucket_of(database).expect("the number was checked");
+    let has = hidden_keys(&client, &old, &new).await;
+    // A database without keys is copied too, because it may get some before the switch.
+    let copies = options.copy_keys && old != new && !has_keys(&client, &new).await?;
+    if options.copy_keys && has.is_some() && !copies {
+        return Err(CliError::new(
+            Exit::Refused,
+            format!(
+                "the bucket {new} has keys already, and those of {old} would be mixed with them"
+            ),
+            NOTHING_CHANGED,
+            format!(
+                "name a bucket without keys: `ringdove bucket map {database} BUCKET --copy-keys`"
+            ),
+        ));
+    }
+    if let Some(has) = has.filter(|_| !options.yes) {
+        let deed = if options.copy_keys {
+            format!(
+                "copy the keys of database {database} from {old} to {new}, and switch to that \
+                 bucket. Programs must not write to the database meanwhile"
+            )
+        } else {
+            format!(
+                "hide the bucket {old}, which {has} keys, from all clients of database \
+                 {database}. With --copy-keys the database would keep them"
+            )
+        };
+        confirm_at_terminal(&deed, NOTHING_CHANGED, output)?;
+    }
+    let copy = BucketCopy { common, from: &old, to: &new };
+    let copied = if copies { Some(copy.copy(output).await?) } else { None };
     let change = SettingChange::MapDatabase { database, bucket: bucket.map(str::to_owned) };
-    let outcome = change_setting(&client, change, output).await?;
+    let outcome = change_setting(&client, change, output).await.map_err(|mut error| {
+        if copied.is_some() {
+            // The same command would now be refused, because the new bucket has keys.
+            error.next = format!(
+                "the keys are copied; keep the writers stopped, and when a majority of the members \
+                 is up, run:\nringdove bucket map {database} {new} --yes"
+            );
+        }
+        error
+    })?;
     let ok = output.paint.good("ok");
     output.print(match outcome.changed {
         _ if output.format == Format::Json => render::json_line(&outcome),
@@ -56,15 +96,16 @@ pub(super) async fn map(
         ),
         false => format!("{ok} Redis database {database} is the bucket {new} already\n"),
     });
-    if old == new {
-        return Ok(Exit::Ok);
+    if is_serial_bucket(&new) && !is_serial_bucket(&old) {
+        output
+            .note("every command in this database now needs a majority of the replicas of its key");
     }
-    let has_keys = match has_keys(&client, &old).await {
-        Ok(false) => None,
-        Ok(true) => Some("has"),
-        Err(_) => Some("cannot be listed, and may have"),
-    };
-    if let Some(has) = has_keys {
+    if let Some(copied) = copied {
+        copy.finish(&copied, output).await?;
+        output.note(&format!(
+            "the bucket {old} keeps its keys, and clients that use it by name do not follow"
+        ));
+    } else if let Some(has) = hidden_keys(&client, &old, &new).await {
         let undo = output.advice.complete(&match database_of(&old) == Some(database) {
             true => format!("ringdove bucket unmap {database}"),
             false => format!("ringdove bucket map {database} {old}"),
@@ -74,11 +115,19 @@ pub(super) async fn map(
              deleted; to show them again: {undo}"
         ));
     }
-    if is_serial_bucket(&new) && !is_serial_bucket(&old) {
-        output
-            .note("every command in this database now needs a majority of the replicas of its key");
-    }
     Ok(Exit::Ok)
+}
+
+/// If a switch from `old` to `new` may hide keys, the verb for "the bucket … keys".
+async fn hidden_keys(client: &Client, old: &str, new: &str) -> Option<&'static str> {
+    if old == new {
+        return None;
+    }
+    match has_keys(client, old).await {
+        Ok(false) => None,
+        Ok(true) => Some("has"),
+        Err(_) => Some("cannot be listed, and may have"),
+    }
 }
 
 async fn has_keys(client: &Client, bucket: &str) -> Result<bool, CliError> {
@@ -93,7 +142,7 @@ async fn has_keys(client: &Client, bucket: &str) -> Result<bool, CliError> {
             return Ok(true);
         }
     }
-    pages.check("").map(|()| false)
+    pages.check(NOTHING_CHANGED).map(|()| false)
 }
 
 /// Waits until the members have a change, because a Redis client may rely on it at any of them next.

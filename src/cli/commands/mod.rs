@@ -8,6 +8,7 @@ mod backup;
 pub(super) mod backup_errors;
 mod bench;
 mod bucket;
+mod bucket_copy;
 #[cfg(feature = "http")]
 mod console;
 #[cfg(feature = "http")]

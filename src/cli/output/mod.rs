@@ -88,6 +88,17 @@ impl Output {
         }
     }
 
+    /// The output for one step of a command, whose answers go to `out` and not to the user.
+    pub(crate) fn diverted(&self, out: impl Write + Send + 'static) -> Self {
+        Output {
+            out: Box::new(out),
+            err: Some(Box::new(io::stderr())),
+            failed: None,
+            advice: self.advice.clone(),
+            ..*self
+        }
+    }
+
     /// Prints an answer.
     pub(crate) fn print(&mut self, text: impl AsRef<[u8]>) {
         if self.failed.is_none()

@@ -6,6 +6,7 @@ pub(super) mod key_pages;
 pub(super) mod leases;
 pub(super) mod past;
 pub(super) mod reads;
+pub(super) mod redis_settings;
 pub(super) mod retries;
 pub(super) mod serial;
 pub(super) mod writes;

@@ -519,12 +519,11 @@ pub fn use_serial_bucket(settings: &Settings) -> String {
         false => Some(settings.database).filter(|_| !settings.is_bucket_named),
     };
     let way = match database {
-        Some(0) => {
-            "make this database a serial bucket with `ringdove bucket map 0 serial:apps`".to_owned()
-        }
         Some(number) => {
+            let suffix = if number == 0 { String::new() } else { format!("-{number}") };
             format!(
-                "make this database a serial bucket with `ringdove bucket map {number} serial:apps-{number}`"
+                "make this database a serial bucket that keeps its keys (stop its writers, then run \
+                 `ringdove bucket map {number} serial:apps{suffix} --copy-keys`)"
             )
         }
         None => {
@@ -537,7 +536,9 @@ pub fn use_serial_bucket(settings: &Settings) -> String {
         .bucket_of(SERIAL_DATABASE)
         .is_some_and(|it| it.starts_with(SERIAL_PREFIX))
     {
-        true => format!("{way}, or use database {SERIAL_DATABASE}: {SERIAL_TRADE_OFF}"),
+        true => {
+            format!("{way}, or use database {SERIAL_DATABASE} for new keys: {SERIAL_TRADE_OFF}")
+        }
         false => format!("{way}: {SERIAL_TRADE_OFF}"),
     }
 }

@@ -209,7 +209,7 @@ pub enum StartError {
     /// A directory cannot change its number of shards.
     #[error(
         "the data directory was made with {has} shards and cannot have {wanted}; leave the number \
-         out, or start with an empty directory"
+         out. To change it, replace this member by a new node, or export and import the keys"
     )]
     Shards {
         /// The number in the configuration.

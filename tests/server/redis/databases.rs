@@ -12,7 +12,8 @@ fn every_connection_of_every_node_follows_a_database_and_back() {
     let mut named = Redis::to(cluster.addrs[2]);
     assert_eq!(open.ask("SET k old").text(), "OK");
     named.ask("RD.BUCKET default");
-    assert!(open.ask("LPUSH jobs a").text().contains("`ringdove bucket map 0 serial:apps`"));
+    let advice = "`ringdove bucket map 0 serial:apps --copy-keys`";
+    assert!(open.ask("LPUSH jobs a").text().contains(advice));
 
     bucket(&cluster, "map 0 serial:apps");
     assert_eq!(open.ask("GET k"), Reply::Null);

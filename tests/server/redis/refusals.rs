@@ -29,8 +29,8 @@ fn doctor_and_the_metrics_count_the_refused_commands_with_their_way_out() {
     ]);
     let told = findings(&cluster, 0, "redis-commands-refused");
     for (commands, way_out) in [
-        ("LPUSH (2), WATCH on several keys (1)", "ringdove bucket map 0 serial:apps"),
-        ("RPOP (1)", "ringdove bucket map 3 serial:apps-3"),
+        ("LPUSH (2), WATCH on several keys (1)", "ringdove bucket map 0 serial:apps --copy-keys"),
+        ("RPOP (1)", "ringdove bucket map 3 serial:apps-3 --copy-keys"),
         ("XADD (1)", "There are no streams"),
         ("(others) (1), CONFIG SET (1), JSON.GET (1), a form of SET (1)", "See the error"),
     ] {

@@ -18,13 +18,13 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::RedisSettings;
 use ringdove_protocol::wire::{KeyBounds, TypedKey};
 
-use super::databases::redis_settings;
 use crate::cli::args::{Common, ExportArgs, ExportFormat, KeyEncoding};
 use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::requests::key_pages::{KeyPages, KeyRange, PAGE_KEYS, bounds_of};
+use crate::cli::requests::redis_settings::redis_settings;
 use crate::cli::{bulk, render, words};
 
 /// The keys of this many pages are kept, which is more than fit into the pipe and are in flight.

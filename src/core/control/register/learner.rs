@@ -72,7 +72,7 @@ impl Register {
             Some(mine) if new.lineage > mine.lineage && !self.lists_our_retired_actors(&ring) => {
                 let sentence = format!(
                     "ALARM: an operator forced ring {}, which is too old for this node's data; this node \
-                     keeps {}; stop it, and start it with an empty directory",
+                     keeps {}; stop it, keep its directory, and start it with a new one",
                     shown(new),
                     shown(mine)
                 );

@@ -114,7 +114,7 @@ impl Fork {
         if self.knows_dead {
             "Stop this node, and start it with --restored: it rejoins with the data it has."
         } else {
-            "Stop this node, and start it with an empty directory: the forced ring is too old for its data."
+            "Stop this node, keep its directory, and start it with a new one: the forced ring is too old for its data."
         }
     }
 

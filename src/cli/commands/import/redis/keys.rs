@@ -196,7 +196,7 @@ impl KeyReader<'_> {
         let key = Key::new(self.bucket, name).map_err(|why| why.to_string())?;
         match Kind::of(kind) {
             Some(Kind::List) if !is_serial_bucket(self.bucket) => {
-                Err("only serial buckets have lists; copy its database with --bucket serial:db256, or see `ringdove bucket map --help`"
+                Err("only serial buckets have lists; map its database to one first, as `ringdove bucket map --help` shows"
                     .to_owned())
             }
             Some(kind) => Ok((key, kind)),

@@ -31,13 +31,13 @@ use self::report::{KeyOutcome, Mode, Report};
 use self::source::Source;
 use self::target::{Cluster, Outcome, Target};
 use crate::cli::args::{Common, ImportArgs};
-use crate::cli::commands::databases::redis_settings;
 use crate::cli::connection::{Client, connect};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::process::environment::variable;
 use crate::cli::requests::key_pages::{KeyPages, KeyRange, PAGE_KEYS};
+use crate::cli::requests::redis_settings::redis_settings;
 
 /// The variable in which redis-cli takes a password, too.
 const PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";
