@@ -451,10 +451,11 @@ fn golden_siblings() {
         more: true,
         missing: vec!["d".to_owned(), "e".to_owned()],
     };
-    golden("siblings-list.txt", &siblings_text(&answer, Paint::Plain, str::to_owned));
+    let silent = ["e".to_owned()];
+    golden("siblings-list.txt", &siblings_text(&answer, &silent, Paint::Plain, str::to_owned));
     golden("siblings-list.json", &siblings_json(&answer));
     answer = SiblingList::default();
-    golden("siblings-none.txt", &siblings_text(&answer, Paint::Plain, str::to_owned));
+    golden("siblings-none.txt", &siblings_text(&answer, &[], Paint::Plain, str::to_owned));
     assert_eq!(siblings_json(&answer), "[]\n");
 }
 

@@ -9,10 +9,14 @@ use super::paint::Paint;
 use super::values::command_with_key;
 use super::words::{count, list};
 
+/// The most members that a sentence names. A restart concerns all that share keys with the node.
+const NAMED_MAX: usize = 5;
+
 /// A table of the keys with conflicting values, and the command that shows the first. `complete`
-/// adds the user's connection flags to that command.
+/// adds the user's connection flags to that command. For `silent`, see [`siblings_caveats`].
 pub(crate) fn siblings_text(
     answer: &SiblingList,
+    silent: &[String],
     paint: Paint,
     complete: impl Fn(&str) -> String,
 ) -> String {
@@ -37,23 +41,34 @@ pub(crate) fn siblings_text(
     } else if answer.missing.is_empty() {
         text.push_str("No key has conflicting values.\n");
     } else {
-        text.push_str("No conflict was found.\n");
+        text.push_str("No conflict was found so far.\n");
     }
-    text.extend(unanswered(answer).map(|it| format!("No answer from {it} here.\n")));
+    for caveat in siblings_caveats(answer, silent) {
+        let (first, rest) = caveat.split_at(1);
+        text.push_str(&format!("{}{rest}.\n", first.to_uppercase()));
+    }
     text
 }
 
-/// A note on the members because of which the list may be incomplete, if there are any.
-pub(crate) fn siblings_caveat(answer: &SiblingList) -> Option<String> {
-    unanswered(answer).map(|it| format!("no answer from {it}"))
+/// Notes on why the list may be incomplete. `silent` are the members that do not answer; the others
+/// that the list names are catching up.
+pub(crate) fn siblings_caveats(answer: &SiblingList, silent: &[String]) -> Vec<String> {
+    let behind = Vec::from_iter(answer.missing.iter().filter(|it| !silent.contains(it)).cloned());
+    let no_answer = (!silent.is_empty())
+        .then(|| format!("no answer from {}, so some conflicts may be missing", list(silent)));
+    let not_final = (!behind.is_empty())
+        .then(|| format!("the list of conflicts is not final {}", until_caught_up(&behind)));
+    no_answer.into_iter().chain(not_final).collect()
 }
 
-/// The members that have not answered in full, and what follows from that.
-fn unanswered(answer: &SiblingList) -> Option<String> {
-    let they = if answer.missing.len() == 1 { "it is" } else { "they are" };
-    let names = list(&answer.missing);
-    (!answer.missing.is_empty())
-        .then(|| format!("{names}, or {they} still catching up, so some keys may be missing"))
+/// The end of a sentence about members that are catching up.
+pub(crate) fn until_caught_up(members: &[String]) -> String {
+    let subject = match members.len() {
+        1 => format!("{} has", list(members)),
+        ..=NAMED_MAX => format!("{} have", list(members)),
+        many => format!("{many} members have"),
+    };
+    format!("until {subject} finished catching up with other replicas")
 }
 
 /// The keys with conflicting values, as an array of `{bucket, key, siblings}`. A key that is not

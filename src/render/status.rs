@@ -28,6 +28,7 @@ pub(crate) fn status_json(status: &Status, details: StatusDetails<'_>) -> String
     struct WithDetails<'a> {
         #[serde(flatten)]
         status: &'a Status,
+        conflicts_final: bool,
         progress: ProgressInfo,
         #[serde(skip_serializing_if = "Option::is_none")]
         key_cache: Option<KeyCacheInfo>,
@@ -36,8 +37,15 @@ pub(crate) fn status_json(status: &Status, details: StatusDetails<'_>) -> String
     }
     let StatusDetails { placement, key_cache, history_bytes } = details;
     let progress = legacy::progress(status, placement);
+    let conflicts_final = status.is_conflict_count_final();
     json_with_placement(
-        &WithDetails { status, progress, key_cache, node_history_bytes: history_bytes },
+        &WithDetails {
+            status,
+            conflicts_final,
+            progress,
+            key_cache,
+            node_history_bytes: history_bytes,
+        },
         placement,
     )
 }
@@ -136,9 +144,10 @@ fn data(status: &Status) -> String {
         0 => count(status.keys, "key", "keys"),
         bytes => format!("{} with {}", count(status.keys, "key", "keys"), size(bytes)),
     };
-    let conflicts = match status.conflicts {
-        0 => "none in conflict".to_owned(),
-        some => format!("{some} in conflict"),
+    let conflicts = match (status.conflicts, status.is_conflict_count_final()) {
+        (0, true) => "none in conflict".to_owned(),
+        (some, true) => format!("{some} in conflict"),
+        (some, false) => format!("{some} in conflict so far (not final)"),
     };
     let hints = match status.hints_pending {
         0 => "no hints waiting".to_owned(),

@@ -12,6 +12,7 @@ mod bucket_map;
 mod changes;
 mod clocks;
 mod conditions;
+mod conflict_counts;
 #[cfg(target_os = "linux")]
 mod connecting;
 mod console;

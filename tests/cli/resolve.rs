@@ -422,28 +422,6 @@ fn siblings_that_do_not_fit_into_one_answer_are_shown_and_resolved() {
 }
 
 #[test]
-fn a_list_after_a_cut_has_the_conflict_or_says_that_replicas_catch_up() {
-    let mut three = Three::start();
-    let alone = |three: &Three, peer: usize, value: &str| {
-        three.wait_until_rest_is_down();
-        three.at(peer).typed(&format!("put k {value} --blind -w one --available")).with(0);
-    };
-    three.peers[1] = None;
-    three.peers[2] = None;
-    alone(&three, 0, "ann");
-    three.peers[0] = None;
-    three.revive(1);
-    alone(&three, 1, "bob");
-    three.revive(2);
-    three.restart(0);
-    three.at(2).eventually("siblings list", |it| {
-        let has_key = it.out.contains("default  k");
-        assert!(has_key || it.out.contains("catching up"), "{}", it.out);
-        has_key && !it.out.contains("catching up")
-    });
-}
-
-#[test]
 fn an_edit_undoes_no_delete_or_change_of_the_ttl_that_came_meanwhile() {
     let dir = directory();
     let peer = Peer::start(&dir.path().join("data"));

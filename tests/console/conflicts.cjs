@@ -97,6 +97,18 @@ test('the list says when its stream is broken, and catches up afterwards', async
   for (const error of errors.splice(0)) assert.match(error, /ERR_FAILED/);
 });
 
+test('a count and a list of conflicts say that they are not final', async (t) => {
+  const { page, visit } = await open(t);
+  await page.route('**/v1/siblings*', (route) => route.fulfill({ json: [], headers: { 'ringdove-missing': 'bob' } }));
+  await page.route('**/v1/status', async (route) => route.fulfill({ json: { ...await (await route.fetch()).json(), conflicts_final: false } }));
+  await visit('#/cluster');
+  await page.getByText('0 conflicts so far (not final)').waitFor();
+  await follow(page, 'Conflicts');
+  await page.getByText('This list is not final: members are still catching up with other replicas (bob).').waitFor();
+  await page.unrouteAll({ behavior: 'wait' });
+  await page.getByText('No key has conflicting values').waitFor();
+});
+
 test('siblings that do not fit into one answer are all shown, and all replaced', async (t) => {
   const { page, run, visit } = await open(t);
   for (const byte of [0xfd, 0xfe]) run(['put', 'large', '-', '--blind'], Buffer.alloc(5 << 20, byte));

@@ -105,7 +105,7 @@ fn a_node_that_waits_for_a_lost_disk_catches_up_once_an_operator_gives_it_up() {
             let catches_up = status
                 .sentences
                 .iter()
-                .any(|one| one.contains("catching up") || one.contains("catch up in"));
+                .any(|one| one.contains("is catching up") || one.contains("catch up in"));
             status.members == 2 && status.moves.is_empty() && !catches_up
         });
     }

@@ -218,7 +218,7 @@ impl Cluster {
     fn wait_until_caught_up(&self, node: usize) {
         self.wait_for(node, |status| {
             let is_whole = status.members_up == status.members && status.missing.is_empty();
-            let catches_up = status.sentences.iter().any(|it| it.contains("catching up"));
+            let catches_up = status.sentences.iter().any(|it| it.contains("is catching up"));
             status.waiting.is_empty() && is_whole && status.moves.is_empty() && !catches_up
         });
     }

@@ -265,6 +265,9 @@ Examples:
 
 With several endpoints, --wait also checks that all of them are in one cluster.
 
+After a restart or a split, the count of conflicts is not final until the members have caught up.
+--wait does not wait for that. The output says so, and in JSON `conflicts_final` is false.
+
 Hints are writes that a node keeps for others that are down. In JSON, `hints_pending` counts them on
 all nodes. `node_hints` counts those of the asked node since it started: created = delivered +
 superseded + pending. `node_copied` is the number of bytes that it copied from others since then.

@@ -5,13 +5,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use ringdove_core::control::Severity;
 use ringdove_core::shard::event::{Gathered, Origin};
 use ringdove_core::shard::{merge_pages, merge_sorted_pages};
 use ringdove_protocol::ring::{MemberNumber, Ring};
 use ringdove_protocol::wire::{
     Answer, ClusterAnswer, FailureReason, Finding, HintStats, LogStats, Question, RecoveryState,
-    Response, SiblingInfo, SiblingList, Status, TypedKeyPage,
+    Response, SiblingInfo, SiblingList, Status, TypedKeyPage, legacy,
 };
+
+use crate::render::until_caught_up;
 
 /// The questions for which one driver is gathering answers. Their number is bounded by the clients'
 /// requests in flight.
@@ -258,7 +261,10 @@ impl Parts {
                 apply_counts(&mut status, sum, node);
                 Answer::Status(*status)
             }
-            Parts::Doctor { findings: Some(findings), .. } => Answer::Doctor(findings),
+            Parts::Doctor { findings: Some(mut findings), sum } => {
+                findings.extend(conflicts_not_final(&sum, node.ring));
+                Answer::Doctor(findings)
+            }
             Parts::Status { status: None, .. } | Parts::Doctor { findings: None, .. } => {
                 return Err(FailureReason::ControlTimedOut);
             }
@@ -268,6 +274,7 @@ impl Parts {
 }
 
 fn apply_counts(status: &mut Status, sum: Gathered, node: NodeSums<'_>) {
+    let not_final = conflicts_not_final(&sum, node.ring);
     (status.keys, status.bytes) = (sum.keys, sum.bytes);
     status.conflicts = sum.conflicts;
     status.hints_pending = sum.hints;
@@ -284,10 +291,28 @@ fn apply_counts(status: &mut Status, sum: Gathered, node: NodeSums<'_>) {
             .sentences
             .push(format!("{keys} conflicting values. To list them: `ringdove siblings list`."));
     }
+    status.sentences.extend(not_final.map(|finding| finding.what));
     if sum.hints > 0 {
         let hints = counted(sum.hints, "hint waits", "hints wait");
         status.sentences.push(format!("{hints} for delivery."));
     }
+}
+
+/// Names the members that may lack writes, if there are any. Two replicas that have different values
+/// of a key count no conflict until one has got the value of the other.
+fn conflicts_not_final(sum: &Gathered, ring: Option<&Ring>) -> Option<Finding> {
+    let behind =
+        sum.recovering.iter().filter(|(_, it)| it.is_catching_up() || it.copy.may_be_behind);
+    let mut members = Vec::from_iter(behind.map(|(member, _)| name_of(ring, *member)));
+    members.sort();
+    (!members.is_empty()).then(|| Finding {
+        grade: Severity::Note.name().to_owned(),
+        code: "conflicts-not-final".to_owned(),
+        what: legacy::not_final_sentence(&until_caught_up(&members)),
+        since_ms: None,
+        members,
+        next: String::new(),
+    })
 }
 
 fn name_of(ring: Option<&Ring>, member: MemberNumber) -> String {

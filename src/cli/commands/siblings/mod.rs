@@ -3,11 +3,11 @@
 mod resolve;
 
 use ringdove_protocol::key::Key;
-use ringdove_protocol::wire::{Answer, Consistency, Question};
+use ringdove_protocol::wire::{Answer, Consistency, Question, SiblingList};
 
 use self::resolve::resolve;
 use crate::cli::args::{Common, Format, KeyArgs, SiblingsArgs, SiblingsCommand};
-use crate::cli::connection::{connect, key_error, key_of, member_names, wrong_answer};
+use crate::cli::connection::{Client, connect, key_error, key_of, member_names, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -43,19 +43,37 @@ async fn list(
         Key::new(bucket, b"k")?;
     }
     let client = connect(common).await?;
+    let Conflicts { found, silent } = conflicts(&client, bucket, limit).await?;
+    match output.format {
+        Format::Table => {
+            let complete = |command: &str| output.advice.complete(command);
+            output.print(render::siblings_text(&found, &silent, output.paint, complete));
+        }
+        Format::Json => {
+            output.print(render::siblings_json(&found));
+            render::siblings_caveats(&found, &silent).iter().for_each(|it| output.note(it));
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+/// The keys with siblings, and the members that do not answer.
+struct Conflicts {
+    found: SiblingList,
+    silent: Vec<String>,
+}
+
+async fn conflicts(
+    client: &Client,
+    bucket: Option<String>,
+    limit: u32,
+) -> Result<Conflicts, CliError> {
     let Answer::Siblings(found) = client.ask(Question::Siblings { bucket, limit }).await? else {
         return Err(wrong_answer());
     };
-    output.print(match output.format {
-        Format::Table => {
-            render::siblings_text(&found, output.paint, |it| output.advice.complete(it))
-        }
-        Format::Json => render::siblings_json(&found),
-    });
-    if let Some(why) = render::siblings_caveat(&found).filter(|_| output.format == Format::Json) {
-        output.note(&why);
-    }
-    Ok(Exit::Ok)
+    // The list does not tell the members that are catching up from those that did not answer.
+    let silent = if found.missing.is_empty() { Vec::new() } else { client.status().await?.missing };
+    Ok(Conflicts { found, silent })
 }
 
 async fn show_one(

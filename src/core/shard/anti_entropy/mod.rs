@@ -109,9 +109,10 @@ pub(super) struct AntiEntropy {
     /// From this node's return until it has caught up: the rounds that have begun with nothing left to
     /// compare or pull.
     rounds_since_return: Option<usize>,
-    /// The same, from the end of any cut between this node and a peer.
+    /// The same for ordinary rounds, from the last time at which this node may have missed writes:
+    /// its return, the end of a cut between it and a peer, or a lack of room.
     rounds_since_cut: Option<usize>,
-    /// The peers that have been up, and whether each still is.
+    /// The peers that have been up or were there before a restart, and whether each is up now.
     known_peers: BTreeMap<MemberNumber, bool>,
     /// A moving average of the size of recent pages.
     average_page_bytes: Option<u64>,
@@ -196,6 +197,7 @@ impl AntiEntropy {
     /// Notes that this node has restarted, so that it lacks the writes that were made meanwhile.
     pub(super) fn begin_return(&mut self) {
         self.rounds_since_return = Some(0);
+        self.rounds_since_cut = Some(0);
     }
 
     /// Whether this shard may still lack writes that were made while the node was down.
@@ -204,9 +206,10 @@ impl AntiEntropy {
         self.rounds_since_return.is_some() && !self.shared.is_empty()
     }
 
-    /// Whether this shard may lack writes that no comparison has shown yet, after a restart or a cut.
-    pub(super) fn may_have_missed_writes(&self) -> bool {
-        self.may_be_behind() || self.rounds_since_cut.is_some() && !self.shared.is_empty()
+    /// Whether this shard may lack writes that no comparison has shown yet.
+    pub(super) fn may_have_missed_writes(&self, core: &Core) -> bool {
+        self.rounds_since_cut.is_some() && !self.shared.is_empty()
+            || core.copying.receives_hints(core.now.elapsed)
     }
 
     /// Notes the peers that are up again.
@@ -214,7 +217,11 @@ impl AntiEntropy {
         self.known_peers.retain(|peer, _| self.shared.contains_key(peer));
         for peer in self.shared.keys() {
             if !view.is_up(*peer) {
-                self.known_peers.entry(*peer).and_modify(|is_up| *is_up = false);
+                // A peer that was down before this node's restart has never been up here, but it
+                // may have taken writes meanwhile.
+                if self.rounds_since_return.is_some() || self.known_peers.contains_key(peer) {
+                    self.known_peers.insert(*peer, false);
+                }
             } else if self.known_peers.insert(*peer, true) == Some(false) {
                 self.rounds_since_cut = Some(0);
             }
@@ -229,9 +236,16 @@ impl AntiEntropy {
                     || round.count <= CATCH_UP_ROUNDS && self.downloads.has_comparison(*peer)
             });
         let needed = CATCH_UP_ROUNDS * self.shared.len();
-        for rounds in [&mut self.rounds_since_return, &mut self.rounds_since_cut] {
-            *rounds = rounds.map(|it| it + usize::from(!is_busy)).filter(|it| *it <= needed);
-        }
+        let counted = |rounds: Option<usize>, counts: bool| {
+            rounds.map(|it| it + usize::from(counts)).filter(|it| *it <= needed)
+        };
+        self.rounds_since_return = counted(self.rounds_since_return, !is_busy);
+        self.rounds_since_cut = if core.can_accept_pages() {
+            // The rounds for a replica set change do not go to every peer.
+            counted(self.rounds_since_cut, !is_busy && self.transition_rounds == 0)
+        } else {
+            Some(0)
+        };
     }
 
     /// Whether rounds with a peer pause, because the last one was slow and has found nothing to pull.

@@ -33,8 +33,16 @@ impl AntiEntropy {
         view: &View,
         count: &Count,
     ) -> Vec<(MemberNumber, CopyProgress)> {
-        if count.limit > 0 || !core.has_copying() {
+        if count.limit > 0 {
             return Vec::new();
+        }
+        // A new replica may count a slot while it still collects the writes of the former ones.
+        let mut settling = view.ring.partitions.iter().filter_map(|at| at.settling());
+        let may_be_behind =
+            self.may_have_missed_writes(core) || settling.any(|(member, _)| member == view.me);
+        if !core.has_copying() {
+            let own = CopyProgress { may_be_behind, ..CopyProgress::default() };
+            return Vec::from_iter(may_be_behind.then_some((view.me, own)));
         }
         let mut parts = BTreeMap::<MemberNumber, CopyProgress>::new();
         let own = parts.entry(view.me).or_default();
@@ -46,6 +54,7 @@ impl AntiEntropy {
                     && !view.ring.blockers(at, |it| view.is_up(it)).is_empty()
             });
         }
+        own.may_be_behind = may_be_behind;
         own.held = self.downloads.received(count.class, count.classes);
         for (index, partition) in view.ring.partitions.iter().enumerate() {
             let settling = partition.settling().map(|(member, _)| member);

@@ -312,6 +312,7 @@ impl Shard {
                     self.lists.on_peer_lost(core, &self.hints, head.request, draft, from)
                 }
                 None => {
+                    self.gathers.on_epoch(core, head.request, from, head.epoch);
                     self.gathers.on_counted(core, head.request, from, head.slot.number(), counted)
                 }
             },

@@ -69,7 +69,7 @@ pub(in crate::shard) fn on_count(
     if core.holds_class(count.class, count.classes) {
         let counted = local_counts(core, hints, anti_entropy, &view, &count);
         let parts = anti_entropy.progress(core, &view, &count);
-        if !parts.is_empty() {
+        if !parts.is_empty() && core.has_copying() {
             core.send(from, head, CopyMessage::Progress(parts));
         }
         core.send(from, head, PeerMessage::Counted(counted));
@@ -102,7 +102,7 @@ pub(in crate::shard) fn local_counts(
     if count.limit > 0 {
         (counted.siblings, counted.more) = list_siblings(core, count);
         // A conflict between two replicas is in neither's list until one has pulled the other's value.
-        counted.behind = behind.max(anti_entropy.may_have_missed_writes().into());
+        counted.behind = behind.max(anti_entropy.may_have_missed_writes(core).into());
     } else {
         // A status wants no siblings, so these two fields carry other news in its answer.
         counted.set_problems(&ShardProblems {

@@ -9,7 +9,7 @@ mod inspect;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::{MemberNumber, Token, View};
+use ringdove_protocol::ring::{Epoch, MemberNumber, Token, View};
 use ringdove_protocol::wire::{
     Answer, CopyProgress, Count, Counted, Explanation, FailureReason, Inspect, Inspected,
     PeerMessage, Question, RecoveryState, Response, ShardProblems, SiblingInfo, SiblingList,
@@ -32,6 +32,8 @@ pub(super) use inspect::{on_count, on_inspect};
 pub(super) struct Gather {
     origin: Origin,
     asked: Gathering,
+    /// The epoch of this node's ring when it asked.
+    epoch: Epoch,
     /// Members whose answer may still come, with the class of slots that it is about.
     waiting: BTreeSet<(MemberNumber, u16)>,
     missing: BTreeSet<MemberNumber>,
@@ -114,7 +116,7 @@ impl Gathers {
     ) {
         let Some(view) = core.view.clone() else { return };
         let id = core.ids.draw();
-        let mut gather = new_gather(origin, asked);
+        let mut gather = new_gather(core, origin, asked);
         for member in others(core) {
             if !view.is_up(member) {
                 gather.missing.insert(member);
@@ -147,12 +149,25 @@ impl Gathers {
         self.waiting.restore(id, gather);
     }
 
+    /// Notes the epoch under which a member has counted. Members with different rings may each leave
+    /// a slot to the other, so the one with the older ring is reported as behind.
+    pub(super) fn on_epoch(&mut self, core: &Core, id: u64, from: MemberNumber, epoch: Epoch) {
+        let Some(gather) = self.waiting.take(id) else { return };
+        let asked_under = gather.epoch;
+        self.waiting.restore(id, gather);
+        if epoch != asked_under {
+            let behind = if epoch < asked_under { from } else { core.me() };
+            let part = CopyProgress { may_be_behind: true, ..CopyProgress::default() };
+            self.on_progress(id, &[(behind, part)]);
+        }
+    }
+
     /// Asks all members that are up for everything that they have of a key.
     fn ask_about(&mut self, core: &mut Core, hints: &Hints, origin: Origin, key: Key) {
         let token = Token::of(&key);
         let asked = Gathering::Explain(key.clone(), BTreeMap::new());
         let id = core.ids.draw();
-        let mut gather = new_gather(origin, asked);
+        let mut gather = new_gather(core, origin, asked);
         // Members outside the replica set are asked too, because they may keep hints.
         for member in others(core) {
             if core.is_up(member) {
@@ -205,7 +220,10 @@ impl Gathers {
                 Gathering::Explain(..) => {}
                 Gathering::Siblings { keys, more, .. } => {
                     *more |= counted.more;
-                    if counted.behind > 0 || counted.recovering > 0 {
+                    // A hint may conflict with what its replica has. While a member is down, its
+                    // own name tells more than the names of those that keep its hints.
+                    let delivers_hints = counted.hints > 0 && gather.missing.is_empty();
+                    if counted.behind > 0 || counted.recovering > 0 || delivers_hints {
                         gather.missing.insert(from);
                     }
                     for (key, count) in counted.siblings {
@@ -302,8 +320,14 @@ impl Gathers {
     }
 }
 
-fn new_gather(origin: Origin, asked: Gathering) -> Gather {
-    Gather { origin, asked, waiting: BTreeSet::new(), missing: BTreeSet::new() }
+fn new_gather(core: &Core, origin: Origin, asked: Gathering) -> Gather {
+    Gather {
+        origin,
+        asked,
+        epoch: core.epoch(),
+        waiting: BTreeSet::new(),
+        missing: BTreeSet::new(),
+    }
 }
 
 fn others(core: &Core) -> Vec<MemberNumber> {

@@ -320,7 +320,7 @@ pub(super) fn effect(node: u16, effect: &Effect) -> String {
         }
         Effect::FeedPart(_, part) => format!("n{node} => node {} journals", part.pages.len()),
         Effect::Gathered(_, gathered) => format!(
-            "n{node} => node keys={} conflicts={} hints={} missing={}{}",
+            "n{node} => node keys={} conflicts={} hints={} missing={}{}{}",
             gathered.keys,
             gathered.conflicts,
             gathered.hints,
@@ -331,6 +331,12 @@ pub(super) fn effect(node: u16, effect: &Effect) -> String {
                 // A member is also listed for the progress of a copy, although it lacks nothing.
                 .filter(|(_, it)| it.is_catching_up())
                 .map(|(member, it)| format!(" {} catches up in {} slots", name(*member), it.slots))
+                .collect::<String>(),
+            gathered
+                .recovering
+                .iter()
+                .filter(|(_, it)| it.copy.may_be_behind)
+                .map(|(member, _)| format!(" {} may be behind", name(*member)))
                 .collect::<String>()
         ),
     }

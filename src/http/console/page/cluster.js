@@ -64,7 +64,8 @@ export async function showCluster(view) {
     const facts = [counted(status.keys, 'key'), size(status.bytes)];
     const silent = members.filter(({ id, state }) => state[0] === 'U' && !nodes.find((it) => it.id === id)?.figures);
     return [
-      html('p', { class: 'quiet' }, `${facts.join(' · ')} · `, html('a', { href: '#/conflicts' }, counted(status.conflicts, 'conflict')), ` · as seen from ${node}`),
+      html('p', { class: 'quiet' }, `${facts.join(' · ')} · `, html('a', { href: '#/conflicts' }, counted(status.conflicts, 'conflict')),
+        status.conflicts_final === false && ' so far (not final)', ` · as seen from ${node}`),
       html('div', {},
         html('p', { class: `notice ${TONES[health]}`, role: 'status' }, ...sentence(waiting || sentences[0] || '')),
         missing.length > 0 && notice('warn', `This is the view from ${node}, which gets no answer from ${missing.join(', ')}. They may be down or stalled, or may be serving on the other side of a split. The figures leave out what only they have.`),

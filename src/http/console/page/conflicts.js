@@ -21,15 +21,25 @@ export function keyLink({ bucket, key, key_base64 }) {
 /** @type {(bucket: string, page: number) => string} */
 const address = (bucket, page) => `#/conflicts?${new URLSearchParams({ bucket, page: String(page) })}`;
 
-/** @type {(bucket: string, wanted: number, listed: Awaited<ReturnType<typeof api.conflicts>>) => import('./dom.js').Child[]} */
-function draw(bucket, wanted, { keys, more, missing }) {
-  const unanswered = missing && notice('warn', `No answer from ${missing}, or they are still catching up, so some keys may be missing here.`);
-  if (!keys.length && missing) return [unanswered];
+/**
+ * Says why a list that names `missing` members may be incomplete. The list does not tell whether they are catching up or
+ * did not answer, but the status does.
+ * @type {(missing: string) => Promise<HTMLElement>}
+ */
+async function caveat(missing) {
+  const silent = (await api.status()).missing.join(', ');
+  const reason = silent ? `there is no answer from ${silent}` : `members are still catching up with other replicas (${missing})`;
+  return notice('warn', `This list is not final: ${reason}.`);
+}
+
+/** @type {(bucket: string, wanted: number, listed: {keys: api.Listed[], more: boolean, warning?: HTMLElement}) => import('./dom.js').Child[]} */
+function draw(bucket, wanted, { keys, more, warning }) {
+  if (!keys.length && warning) return [warning];
   if (!keys.length) return [html('p', { class: 'card' }, 'No key has conflicting values. A conflict arises when two clients write a key without having read each other\'s value.')];
   const pages = Math.ceil(keys.length / PAGE_ROWS);
   const page = Math.min(Math.max(wanted, 1), pages);
   return [
-    unanswered,
+    warning,
     table(['Key', 'Bucket', 'Values'], keys.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS).map((it) => [keyLink(it), it.bucket, String(it.siblings)])),
     html('div', { class: 'row' },
       page > 1 && html('a', { href: address(bucket, page - 1) }, 'Previous'),
@@ -54,7 +64,8 @@ export async function showConflicts(view, query, rights) {
   const [list, status] = [html('div'), html('div')];
   const reload = async () => {
     const listed = await api.conflicts(bucket, LISTED_MAX);
-    update(list, ...draw(bucket, parseInt(query.get('page') ?? '') || 1, listed));
+    const warning = listed.missing ? await caveat(listed.missing) : undefined;
+    update(list, ...draw(bucket, parseInt(query.get('page') ?? '') || 1, { ...listed, warning }));
     // A member that did not answer, or is catching up, may have conflicts.
     return Boolean(listed.keys.length || listed.missing);
   };

@@ -165,7 +165,8 @@ pub struct Status {
     pub moves: Vec<String>,
     /// Hints not delivered yet, on the nodes that answered.
     pub hints_pending: u64,
-    /// Keys with siblings, as the first live replica of each sees it.
+    /// Keys with siblings, as the first live replica of each sees it. There may be more unless
+    /// [`Status::is_conflict_count_final`].
     pub conflicts: u64,
     /// Keys with a value, as the first live replica of each sees it.
     pub keys: u64,

@@ -17,7 +17,7 @@ pub use failure::{
 };
 pub(super) use peers::peer_message_for;
 pub use renewal::renewal_put;
-pub use status::{progress, split_health_label};
+pub use status::{not_final_sentence, progress, split_health_label};
 pub use ttl::{fold_ttl, unfold_ttl};
 
 use super::{Action, FLAG_BY_POLICY, FLAG_NO_DEFAULT_TTL, Request};

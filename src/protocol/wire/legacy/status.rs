@@ -1,9 +1,31 @@
 //! The parts of a [`Status`] that exist only as English: the progress that nodes up to release
-//! 0.1.3 report, and the label of the sentence about the health.
+//! 0.1.3 report, the label of the sentence about the health, and whether members are catching up.
 //!
 //! Invariant: no other code reads the sentences of a status.
 
 use crate::wire::{PlacementInfo, ProgressInfo, RebalancingInfo, Status};
+
+/// How the sentence of [`not_final_sentence`] begins. Clients look for these words, so they must
+/// not change.
+const NOT_FINAL: &str = "The count of conflicts is not final";
+
+/// The sentence by which a status says that members may still get conflicting values. `reason`
+/// begins with a word such as "until".
+pub fn not_final_sentence(reason: &str) -> String {
+    format!("{NOT_FINAL} {reason}.")
+}
+
+impl Status {
+    /// Whether [`Status::conflicts`] is final. It may be too low while members do not answer, hints
+    /// wait for delivery, or members are catching up after a restart or a split. Nodes up to release
+    /// 0.1.3 do not report the last of these.
+    pub fn is_conflict_count_final(&self) -> bool {
+        !self.cluster_id.is_empty()
+            && self.missing.is_empty()
+            && self.hints_pending == 0
+            && !self.sentences.iter().any(|sentence| sentence.starts_with(NOT_FINAL))
+    }
+}
 
 /// The progress that a node has sent with its placement. If the node is too old for that, it is
 /// read from the sentences of the status.
@@ -111,6 +133,21 @@ mod tests {
         assert_eq!(progress(&status, Some(&placement)).summary(), Some(&*status.sentences[0]));
         placement.progress = Some(ProgressInfo::default());
         assert_eq!(progress(&status, Some(&placement)).summary(), None);
+    }
+
+    #[test]
+    fn conflicts_are_final_only_if_every_write_has_reached_its_replicas() {
+        let settled = Status { cluster_id: "c1".to_owned(), ..status(&["1 key has conflicts."]) };
+        assert!(settled.is_conflict_count_final());
+        let sentence = "The count of conflicts is not final until bob has finished catching up.";
+        for unsettled in [
+            Status { sentences: vec![sentence.to_owned()], ..settled.clone() },
+            Status { missing: vec!["bob".to_owned()], ..settled.clone() },
+            Status { hints_pending: 1, ..settled.clone() },
+            Status { cluster_id: String::new(), ..settled },
+        ] {
+            assert!(!unsettled.is_conflict_count_final(), "{unsettled:?}");
+        }
     }
 
     #[test]

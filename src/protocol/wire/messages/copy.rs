@@ -169,6 +169,10 @@ pub struct CopyProgress {
     pub lacks_sources: bool,
     /// Whether fallbacks are delivering a backlog of hints to it.
     pub receives_hints: bool,
+    /// Whether it may lack writes that no comparison has shown yet. Nodes up to release 0.1.3 do
+    /// not say.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_behind: bool,
 }
 
 impl CopyProgress {
@@ -191,6 +195,7 @@ impl CopyProgress {
         self.lacks_sources |= more.lacks_sources;
         self.has_step |= more.has_step;
         self.receives_hints |= more.receives_hints;
+        self.may_be_behind |= more.may_be_behind;
     }
 
     /// About how long a ring change with these copies will still take. `None` while a rate is unknown.

@@ -13,11 +13,13 @@ use super::merging::{by_history, reason};
 use super::{LATEST, Replacement, confirm_unchanged, ttl};
 use crate::cli::args::expiry::Expiry;
 use crate::cli::args::{Common, Format, MergeKind, ResolveArgs};
+use crate::cli::commands::siblings::{Conflicts, conflicts};
 use crate::cli::connection::{Client, connect};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::output::confirm::confirm;
+use crate::cli::render::siblings_caveats;
 use crate::cli::render::{NumberedValues, json_line};
 use crate::cli::requests::each_key::{
     KeyFile, KeyOutcome, Pass, PassEnd, is_about_one_key, note_empty_prefix,
@@ -65,6 +67,8 @@ pub(super) async fn resolve_many(
     let scope = bucket.as_ref().map_or("all buckets".to_owned(), |it| format!("bucket {it}"));
     note_empty_prefix(args.prefix.as_deref(), args.bucket.name(), output);
     let client = connect(common).await?;
+    let Conflicts { found, silent } = conflicts(&client, bucket.clone(), 1).await?;
+    siblings_caveats(&found, &silent).iter().for_each(|caveat| output.note(caveat));
     let prefix = args.prefix.as_ref().map(|it| it.as_encoded_bytes().to_vec()).unwrap_or_default();
     let pages = KeyPages::new(
         &client,

@@ -151,24 +151,34 @@ fn switch(argument: &Bytes) -> Result<bool, Reply> {
     ringdove_protocol::switch::parse(&String::from_utf8_lossy(argument)).map_err(Reply::error)
 }
 
-/// `RD.SIBLINGS [BUCKET name] [LIMIT count]`: the keys with several values, and how many each has.
+/// `RD.SIBLINGS [BUCKET name] [LIMIT count] [FINAL]`: the keys with several values, and how many each
+/// has. The reply has no room for a warning, so `FINAL` asks for an error if keys may be missing.
 pub fn siblings(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let InBucket { bucket, arguments } = InBucket::of("RD.SIBLINGS", settings, arguments)?;
     let mut options = Options::from(&arguments, 1);
     let mut limit = 100;
+    let mut must_be_final = false;
     while let Some(option) = options.next() {
         match option.as_str() {
             "LIMIT" => limit = u32::try_from(number(options.value()?)?).map_err(|_| syntax())?,
+            "FINAL" => must_be_final = true,
             _ => return Err(syntax()),
         }
     }
     let question = Request::Question(Question::Siblings { bucket: Some(bucket), limit });
     Ok(Step::Ask(
         question,
-        Box::new(|answer, _| {
+        Box::new(move |answer, _| {
             let Response::Answer(Answer::Siblings(list)) = answer else {
                 return Err(refusal(answer));
             };
+            if must_be_final && !list.missing.is_empty() {
+                return Err(Reply::Error(format!(
+                    "TRYAGAIN the list of conflicts is not final, because members are catching up \
+                     or do not answer: {}",
+                    list.missing.join(", ")
+                )));
+            }
             let keys = list.keys.into_iter();
             let keys = keys
                 .map(|line| (Reply::Bulk(line.key.into()), Reply::Number(line.siblings.into())));
