@@ -228,6 +228,25 @@ fn values_that_leave_ends_of_segments_free_are_not_moved_for_ever() {
 }
 
 #[test]
+fn dropped_slots_are_freed_without_moving_the_older_live_data() {
+    let disk = MemoryDisk::new(0);
+    let (mut store, _) = open(&disk);
+    let slot = |number: u64| {
+        Token::of(&Key::new("default", number.to_string().as_bytes()).expect("a key")).slot()
+    };
+    (1..=500).for_each(|number| put_sized(&mut store, &number.to_string(), number, 900));
+    // The second drop makes more garbage than the passes after the first one have freed.
+    for dropped in [101..=280, 281..=500] {
+        let before = store.log_bytes().0;
+        dropped.for_each(|number| store.stage_slot_reset(slot(number)));
+        settle(&mut store);
+        compact_as(&mut store, &Counters::default());
+        assert!(store.log_bytes().0 < before * 3 / 4, "the space is freed");
+        assert_eq!(segments(&disk)[..3], [1, 2, 3]);
+    }
+}
+
+#[test]
 fn steps_are_short_unless_writes_go_on() {
     let steps = |writes: bool| {
         let (mut store, _) = open(&MemoryDisk::new(0));

@@ -29,6 +29,7 @@ const OVERDUE_FACTOR: u64 = 16;
 /// The state of the log at the start of a pass.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::storage) struct PassStart {
+    live: u64,
     garbage: u64,
     /// The total size of all records that compaction has not written itself.
     written: u64,
@@ -37,7 +38,8 @@ pub(in crate::storage) struct PassStart {
 impl Store {
     pub(super) fn pass_start(&self) -> PassStart {
         let written = self.staging.added - self.moved_bytes;
-        PassStart { garbage: self.index.space().garbage(), written }
+        let space = self.index.space();
+        PassStart { live: space.live(), garbage: space.garbage(), written }
     }
 
     /// Whether the last pass has freed nothing in a log that is otherwise quiet. Its own batch headers
@@ -45,8 +47,11 @@ impl Store {
     fn is_stalled(&self) -> bool {
         let now = self.pass_start();
         self.last_pass.is_some_and(|last| {
-            let written = now.written - last.written;
-            written < self.segment_bytes.into() && now.garbage >= last.garbage + written
+            // Deletes and dropped slots write little, but the garbage that they make is not the
+            // fault of the pass.
+            let died = last.live.saturating_sub(now.live);
+            let changed = now.written - last.written + died;
+            changed < self.segment_bytes.into() && now.garbage >= last.garbage + changed
         })
     }
 
