@@ -186,3 +186,18 @@ fn siblings_that_exceed_one_answer_are_exported_and_imported() {
     }
     has_the_values(&target.fed(&["get", "--lines", "-", "-o", "json"], b"doc\n").with(4).out);
 }
+
+#[test]
+fn an_export_pages_past_a_sibling_that_has_expired() {
+    let stored = Stored(directory());
+    let peer = stored.start("data", &[]);
+    // The middle value fills a page by itself, and expires before the last one has been written.
+    for (letter, flags) in [(b'a', &[][..]), (b'b', &["--ttl", "1ms"]), (b'c', &[])] {
+        let put = [&["put", "doc", "-", "--blind"], flags].concat();
+        peer.fed(&put, &vec![letter; 4_300_000]).with(0);
+    }
+    let line = peer.typed("export").with(0).json();
+    let siblings = line["values"].as_array().expect("a list").iter();
+    let letters = String::from_iter(siblings.filter_map(|it| it["value"].as_str()?.get(..1)));
+    assert_eq!(letters, "ac");
+}

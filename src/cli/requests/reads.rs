@@ -22,22 +22,27 @@ pub(crate) async fn read_omitted(
     got: &mut GetResponse,
 ) -> Result<Vec<Bytes>, RequestError> {
     let mut contexts: Vec<Bytes> = Vec::new();
+    let mut fewest = got.values.len() + usize::from(got.omitted);
     while got.omitted > 0 {
         let floor = contexts.last().unwrap_or(&got.context).clone();
         let mut page = client.get(key).consistency(chosen).floor(floor).await?;
-        // The siblings were replaced meanwhile, and the earlier pages would show deleted values.
-        if page.omitted == 0 {
-            *got = page;
-            return Ok(Vec::new());
-        }
         let all = page.values.len() + usize::from(page.omitted);
-        page.values.retain(|(dot, _)| got.values.iter().all(|(known, _)| known != dot));
-        // A node of an earlier release shows the same values again.
-        if page.values.is_empty() {
-            break;
+        // Siblings have expired or were replaced. The earlier pages may show those, and would be
+        // counted in the place of values that are still missing, so the paging starts over.
+        if all < fewest || page.omitted == 0 {
+            *got = page;
+            fewest = all;
+            contexts.clear();
+            continue;
         }
+        page.values.retain(|(dot, _)| got.values.iter().all(|(known, _)| known != dot));
+        let has_news = !page.values.is_empty();
         got.values.append(&mut page.values);
         got.omitted = all.saturating_sub(got.values.len()) as u16;
+        // A node of an earlier release shows the same values again.
+        if !has_news {
+            break;
+        }
         contexts.push(page.context);
     }
     Ok(contexts)
