@@ -139,6 +139,8 @@ impl<E: From<RequestError>> History<'_, E> {
             snapshot.members.extend(page.members);
             after = page.next;
             if after.is_none() {
+                // Pages of siblings go from new to old, and each is ordered by dot.
+                snapshot.values.sort_by_key(|value| value.dot);
                 return Ok(snapshot);
             }
         }

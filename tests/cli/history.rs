@@ -57,6 +57,26 @@ fn contents(peer: &Peer, flags: &str) -> Vec<Value> {
     lines
 }
 
+#[test]
+fn past_siblings_that_exceed_one_answer_are_read_and_exported() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    keep_history(&peer, "1h");
+    for letter in *b"abc" {
+        peer.fed(&["put", "doc", "-", "--blind"], &vec![letter; 4_300_000]).with(0);
+    }
+    all(&peer, &["put doc d --blind"]);
+    let then = mark();
+    all(&peer, &["delete doc"]);
+    let line = peer.typed(&format!("export --at {then}")).with(0).json();
+    let values = line["values"].as_array().expect("a list").iter();
+    let texts = values.filter_map(|it| it["value"].as_str());
+    let mut found = Vec::from_iter(texts.map(|text| (text.get(..1), text.len())));
+    found.sort_unstable();
+    let large = |letter| (Some(letter), 4_300_000);
+    assert_eq!(found, [large("a"), large("b"), large("c"), (Some("d"), 1)]);
+}
+
 /// Writes a value, and then siblings that have each seen only that.
 fn fork(peer: &Peer, key: &str, [base, siblings @ ..]: [&str; 3]) {
     let written = peer.run(&["put", key, base, "-o", "json"]).with(0).json();

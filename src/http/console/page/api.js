@@ -133,15 +133,24 @@ async function readPage({ bucket, key }, level, floor) {
  * @type {(key: Key, level?: string) => Promise<Read>}
  */
 export async function read(key, level = '') {
-  const whole = { ...await readPage(key, level), further: /** @type {string[]} */ ([]) };
+  let whole = { ...await readPage(key, level), further: /** @type {string[]} */ ([]) };
+  let fewest = whole.values.length + whole.omitted;
   while (whole.omitted > 0) {
     const page = await readPage(key, level, whole.further.at(-1) ?? whole.context);
-    const unseen = page.values.filter(({ dot }) => whole.values.every((value) => value.dot !== dot));
+    const all = page.values.length + page.omitted;
+    // Siblings have expired or were replaced, and the earlier pages may show those.
+    if (all < fewest || page.omitted === 0) {
+      whole = { ...page, further: [] };
+      fewest = all;
+      continue;
+    }
+    const known = new Set(whole.values.map(({ dot }) => dot));
+    const unseen = page.values.filter(({ dot }) => !known.has(dot));
+    whole.values.push(...unseen);
+    whole.omitted = Math.max(all - whole.values.length, 0);
     // A node of an earlier release shows the same values again.
     if (!unseen.length) break;
-    whole.values.push(...unseen);
     whole.further.push(page.context);
-    whole.omitted = Math.max(page.values.length + page.omitted - whole.values.length, 0);
   }
   return whole;
 }

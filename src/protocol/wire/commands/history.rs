@@ -205,11 +205,12 @@ pub struct PastMember {
 /// A key as it was at a time, or some of its members.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastPage {
-    /// The plain values, unless the key was a counter. Only the first page has them.
+    /// The plain values, unless the key was a counter. They come before the members, in several
+    /// pages if they do not fit into one.
     pub values: Vec<ShownValue>,
     /// The members, ordered by type.
     pub members: Vec<PastMember>,
-    /// The member after which the next page begins, if there is one.
+    /// The member or the sibling after which the next page begins, if there is one.
     pub next: Option<(DataType, Bytes)>,
 }
 

@@ -9,7 +9,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::Retention;
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::types::{Subject, VersionName};
-use ringdove_protocol::wire::HistoryError;
+use ringdove_protocol::wire::{HistoryError, VersionPlace};
 
 use crate::shard::execution::{Execution, Stop};
 use crate::storage::ValuePointer;
@@ -64,6 +64,44 @@ impl ReadVersions {
     }
 }
 
+/// Selects the siblings of one page, from new to old. A join keeps only the metadata of the others.
+#[derive(Debug, Clone, Default)]
+pub(super) struct SiblingPage {
+    /// The last sibling of the previous page.
+    before: Option<VersionPlace>,
+    taken: Vec<VersionPlace>,
+    bytes: u64,
+    /// Whether a sibling has not fitted.
+    is_full: bool,
+}
+
+impl SiblingPage {
+    pub(super) fn before(before: Option<VersionPlace>) -> Self {
+        SiblingPage { before, ..SiblingPage::default() }
+    }
+
+    /// Adds a sibling, if it belongs to this page. The first one may have any size.
+    fn take(&mut self, name: &VersionName, bytes: u64, bytes_max: u64) -> bool {
+        let place = VersionPlace { written_at: name.stamp, dot: name.dot };
+        if name.is_marker || self.before.is_some_and(|before| place >= before) {
+            return false;
+        }
+        self.bytes += bytes;
+        self.is_full |= self.bytes > bytes_max && !self.taken.is_empty();
+        self.taken.extend((!self.is_full).then_some(place));
+        !self.is_full
+    }
+
+    pub(super) fn has(&self, dot: Dot) -> bool {
+        self.taken.iter().any(|place| place.dot == dot)
+    }
+
+    /// The last sibling of this page, if more follow.
+    pub(super) fn next(&self) -> Option<VersionPlace> {
+        self.taken.last().copied().filter(|_| self.is_full)
+    }
+}
+
 /// A join in progress.
 #[derive(Debug, Clone)]
 pub(in crate::shard::execution) struct Join {
@@ -72,6 +110,8 @@ pub(in crate::shard::execution) struct Join {
     /// The position of the next version.
     next: Key,
     pub(super) read: ReadVersions,
+    /// The page whose values are wanted. Without one, all values must fit into a frame.
+    pub(super) page: Option<SiblingPage>,
     bytes: u64,
 }
 
@@ -79,7 +119,14 @@ impl Join {
     /// The join of a subject's versions up to a time.
     pub(super) fn new(history: &Key, subject: Subject, at: u64) -> Self {
         let next = subject.position(history, at);
-        Join { subject, history: history.clone(), next, read: ReadVersions::default(), bytes: 0 }
+        Join {
+            subject,
+            history: history.clone(),
+            next,
+            read: ReadVersions::default(),
+            page: None,
+            bytes: 0,
+        }
     }
 }
 
@@ -141,13 +188,17 @@ impl Execution<'_> {
                 self.step(0)?;
                 if count(row.name.dot)
                     && !join.read.covered.contains(row.name.dot)
-                    && let Some(value) = self.read_version(&row)?
+                    && let Some(mut value) = self.read_version(&row)?
                 {
+                    let bytes_max = self.core.config.frame_values_max;
+                    if let Some(page) = &mut join.page
+                        && !page.take(&row.name, value.bytes.len() as u64, bytes_max)
+                    {
+                        value.bytes = Bytes::new();
+                    }
                     join.bytes += value.bytes.len() as u64;
                     // A single value may have any size.
-                    if join.bytes > self.core.config.frame_values_max
-                        && join.bytes > value.bytes.len() as u64
-                    {
+                    if join.bytes > bytes_max && join.bytes > value.bytes.len() as u64 {
                         return Err(HistoryError::TooLarge.into());
                     }
                     join.read.add(row.name.clone(), value);

@@ -2,17 +2,21 @@
 //!
 //! The plain values, their renewals and the TTL record come first in a history. So they are known
 //! when the walk comes to the cells, whose TTLs depend on them.
+//!
+//! Siblings that do not fit into one frame take several pages. The cursor then has the place of the
+//! last sibling instead of the string's name, which is empty.
 
 use bytes::Bytes;
 use ringdove_protocol::causality::{Dot, Entry, Renewals, RetiredActors, Value, as_shown};
 use ringdove_protocol::key::Key;
+use ringdove_protocol::pack::{pack, unpack};
 use ringdove_protocol::types::{
     Cell, Content, DataType, EXPIRY_WRITER, Part, REPAIR_WRITER, Subject, Subkey, Subtotal,
     TtlRecord, TtlRecords, renewal_in_version,
 };
-use ringdove_protocol::wire::{HISTORY_ITEM_OVERHEAD, PastPage, ShownValue, literal};
+use ringdove_protocol::wire::{HISTORY_ITEM_OVERHEAD, HistoryError, PastPage, ShownValue, literal};
 
-use super::join::{Join, Row};
+use super::join::{Join, Row, SiblingPage};
 use crate::shard::execution::{Execution, Stop};
 
 /// What a member or the string shows.
@@ -71,6 +75,8 @@ pub(super) struct Walk {
     /// The plain values and their renewals, until the header is complete.
     plain: Vec<(Dot, Value)>,
     renewals: Renewals,
+    /// Which plain values are read with their bytes; all if there is none.
+    siblings: Option<SiblingPage>,
     pub(super) header: Header,
     /// The cell whose entries are being joined, and its member.
     cell: Option<(Cell, Bytes)>,
@@ -89,6 +95,7 @@ impl Walk {
             join: None,
             plain: Vec::new(),
             renewals: Renewals::NONE,
+            siblings: None,
             header: Header::default(),
             cell: Some((string, Bytes::new())),
             is_changed_later: false,
@@ -162,9 +169,12 @@ pub(in crate::shard::execution) struct Reading {
 
 impl Reading {
     pub(super) fn new(history: Key, at: u64, after: Option<(DataType, Bytes)>) -> Self {
+        let in_string = after.as_ref().filter(|(data_type, _)| *data_type == DataType::String);
+        let before = in_string.and_then(|(_, place)| unpack(place).ok());
+        let siblings = Some(SiblingPage::before(before));
         Reading {
-            walk: Walk::new(history, at, u64::MAX),
-            after,
+            walk: Walk { siblings, ..Walk::new(history, at, u64::MAX) },
+            after: after.filter(|_| before.is_none()),
             page: PastPage::default(),
             cells: 0,
             bytes: 0,
@@ -185,10 +195,13 @@ impl Execution<'_> {
                 self.step(0)?;
                 let subject = newest.name.subject.clone();
                 walk.is_changed_later |= self.is_changed_later(walk, newest)?;
-                walk.join = Some(Join::new(&walk.history, subject, walk.at));
+                let mut join = Join::new(&walk.history, subject, walk.at);
+                join.page = walk.siblings.take_if(|_| join.subject == Subject::PLAIN);
+                walk.join = Some(join);
             }
             self.finish_join(walk.join.as_mut().expect("it has begun"), |_| true)?;
             let join = walk.join.take().expect("it has begun");
+            walk.siblings = join.page.or(walk.siblings.take());
             walk.next = join.subject.end(&walk.history);
             walk.add(join.subject, join.read.survivors()).map_err(Stop::Unreadable)?;
         }
@@ -210,14 +223,27 @@ impl Execution<'_> {
     }
 
     pub(super) fn read_past(&mut self, reading: &mut Reading) -> Result<PastPage, Stop> {
-        while let Some(PastCell { data_type, member, shown, .. }) =
+        while let Some(PastCell { data_type, member, mut shown, .. }) =
             self.next_past_cell(&mut reading.walk)?
         {
-            // A later page needs the string only for the header.
+            let siblings = reading.walk.siblings.take();
+            // A page of members needs the string only for the header.
             if let Some((data_type, member)) = reading.after.take() {
                 let resumed = Subject::after_cell(&reading.walk.history, data_type, member);
                 reading.walk.next = resumed.max(reading.walk.next.clone());
                 continue;
+            }
+            if let Some(siblings) = siblings {
+                shown.values.retain(|(dot, _)| siblings.has(*dot));
+                if let Some(last) = siblings.next() {
+                    // The base of a counter may be among the values that were left out.
+                    if shown.content.is_some() {
+                        return Err(HistoryError::TooLarge.into());
+                    }
+                    let values = shown.values.into_iter().map(ShownValue::from).collect();
+                    let next = Some((DataType::String, pack(&last).into()));
+                    return Ok(PastPage { values, members: Vec::new(), next });
+                }
             }
             let values = shown.values.iter().map(|(_, it)| it.bytes.len() + it.meta.writer.len());
             let contents = shown.content.iter().map(|(content, _)| member.len() + content.size());
