@@ -70,4 +70,15 @@ fn clusters_of_one_are_told_apart_and_joined_with_all_their_data() {
     assert_eq!(second.stop(), 0);
     let member = first.run(&["import", data("n2").to_str().expect("UTF-8")]).with(2);
     assert!(member.err.contains("--restored"), "{}", member.err);
+
+    // Its keys can be imported as from a backup, but only while no node runs on it.
+    let empty = Peer::start(&data("empty"));
+    empty.run(&["put", "cart", "milk"]).with(0);
+    let import =
+        |name: &str| empty.run(&["import", data(name).to_str().expect("UTF-8"), "--skip-existing"]);
+    let running = import("n1").with(1);
+    assert!(running.err.contains("in use by another process"), "{}", running.err);
+    import("n2").with(0);
+    assert_eq!(values(&empty, "cart"), ["milk"]);
+    assert_eq!(values(&empty, "n2"), ["mine"]);
 }

@@ -34,6 +34,7 @@ mod peers;
 mod policies;
 mod programs;
 mod redis;
+mod removed;
 mod renewals;
 mod replacements;
 mod restored;

@@ -43,7 +43,7 @@ impl Cluster {
         }
     }
 
-    fn doctor(&self, node: usize) -> Vec<Finding> {
+    pub(super) fn doctor(&self, node: usize) -> Vec<Finding> {
         match rt::block_on(self.client(node).ask(Question::Doctor)).unwrap() {
             Answer::Doctor(findings) => findings,
             other => panic!("{other:?}"),

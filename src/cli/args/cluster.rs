@@ -162,8 +162,8 @@ pub(crate) struct StartArgs {
         value_parser = switch
     )]
     pub hold_protocol: Option<bool>,
-    /// If this node is new, replace the member of its name at any address, once that has been down
-    /// for 30 s
+    /// If this node is new, replace the member of its name at any address, once a quorum of the members
+    /// has seen that down for 30 s
     #[arg(
         long,
         value_name = "yes|no",
@@ -189,8 +189,8 @@ pub(crate) struct StartArgs {
         value_parser = switch
     )]
     pub no_console: Option<bool>,
-    /// The data was restored from a backup, or partly lost: rejoin with a new node ID, and keep the
-    /// data. Nodes that notice do this by themselves
+    /// The data was restored from a backup or partly lost, or the node was removed: rejoin with a new
+    /// node ID, and keep the data. Nodes that notice a loss do this by themselves
     #[arg(long)]
     pub restored: bool,
     /// Keep the old node ID although data is missing: only when all members were restored at once

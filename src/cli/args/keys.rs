@@ -181,7 +181,8 @@ deleted since the first import come back.
 A backup holds the keys of one node. If the cluster had more members than replicas, import the
 backup of each member.
 
-A data directory is for a node that ran alone and then joined a cluster with a new directory.";
+A data directory is for a node that ran alone and then joined a cluster with a new directory. With
+--skip-existing it may also be that of a removed member, and is then read like a backup.";
 
 /// The arguments of `import`.
 #[derive(Debug, Clone, Args)]
@@ -192,8 +193,8 @@ A data directory is for a node that ran alone and then joined a cluster with a n
                       ringdove import [OPTIONS] <URL>"
 )]
 pub(crate) struct ImportArgs {
-    /// Exported lines, a backup, the data directory of a node that ran alone and does not run now, or
-    /// the URL of a Redis server
+    /// Exported lines, a backup, the data directory of a node that does not run now, or the URL
+    /// of a Redis server
     #[arg(value_name = "FILE|-|DIRECTORY|URL")]
     pub source: PathBuf,
     /// Skip keys that have other values; a collection that only lacks members may still get them

@@ -354,6 +354,12 @@ impl Control {
         self.core.me.replaces_by_name = replaces;
     }
 
+    /// Sets whether this node was started with `--restored` on a directory that is not known to be a
+    /// backup. Must be called before the first event.
+    pub fn set_own_disk(&mut self, is_own: bool) {
+        self.core.me.has_own_disk = is_own;
+    }
+
     /// Multiplies the deadlines at which a member is given up, and a client's change. Must be called
     /// before the first event.
     pub fn set_timeout_factor(&mut self, factor: TimeoutFactor) {

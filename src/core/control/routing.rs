@@ -156,6 +156,7 @@ impl Control {
         self.requests.tick(&mut self.core, &self.leadership);
         self.actor_gc.tick(&mut self.core, &self.leadership);
         self.leadership.update(&mut self.core);
+        self.core.poll_for_missing_namesakes();
         upgrade::prepare(&mut self.core, &self.leadership);
         if self.driver.is_attempt_due(&mut self.core)
             && self.leadership.is_active_leader(&self.core)

@@ -77,7 +77,8 @@ pub struct Member {
     pub addr: SocketAddr,
     /// The member's failure zone. Replicas of a partition should not share a zone.
     pub zone: String,
-    /// The member's share of the data, relative to the other members' weights.
+    /// The member's share of the data, relative to the other members' weights. It is 0 only if the
+    /// member [was replaced by name](Member::is_replaced_by_name).
     pub weight: u32,
     /// The epoch in which the member joined. The oldest live member drives ring changes.
     pub since: Epoch,
@@ -87,9 +88,18 @@ pub struct Member {
 }
 
 impl Member {
-    /// Whether this node lost its directory and rejoined as `later`, which has the same name and
-    /// address.
+    /// Whether `later` has taken this member's place under its name: at the same address, because the
+    /// node lost its directory, or at another one.
     pub fn became(&self, later: &Member) -> bool {
-        self.number < later.number && (&self.name, self.addr) == (&later.name, later.addr)
+        let is_in_place = self.addr == later.addr || self.is_replaced_by_name();
+        self.number < later.number && self.name == later.name && is_in_place
+    }
+
+    /// Whether a node at another address has taken this member's name and weight. No step waits for
+    /// such a member, but it may only be cut off, and its disk may have the only copy of some writes.
+    ///
+    /// Releases up to 0.1.3 see an ordinary leaving member, and so remember its disk too.
+    pub fn is_replaced_by_name(&self) -> bool {
+        self.leaving && self.weight == 0
     }
 }

@@ -110,7 +110,8 @@ pub struct Away {
     pub name: String,
     /// The node's last address. A node that joins with this name and address is its successor.
     pub addr: SocketAddr,
-    /// The weight that its successor gets. `None` before protocol 10.
+    /// The weight that its successor gets. `None` before protocol 10, and if a node that replaced
+    /// it by name has that weight.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub weight: Option<u32>,
     /// The zone of a successor that names none. Empty before protocol 10.
@@ -167,24 +168,33 @@ impl Ring {
         others
     }
 
-    /// Whether a member has rejoined with a new node ID: a later one has its name and address.
+    /// Whether a member has rejoined with a new node ID: a later one has [taken its place](Member::became).
     pub fn is_reborn(&self, member: &Member) -> bool {
         self.members.iter().any(|other| member.became(other))
     }
 
     /// The records to keep of departing members, which may have data that no other node has.
-    /// Members that an operator gave up, or that have rejoined, need none.
+    /// Members that an operator gave up, or that have rejoined at their address, need none.
     pub fn left_behind(&self, goes: impl Fn(&Member) -> bool) -> Vec<Away> {
-        let nothing =
-            |member: &Member| self.lost.contains(&member.number) || self.is_reborn(member);
+        let is_wiped = |member: &Member| self.is_reborn(member) && !member.is_replaced_by_name();
+        let nothing = |member: &Member| self.lost.contains(&member.number) || is_wiped(member);
         let record = |member: &Member| {
             let away = Away::of(member);
             if !self.has(super::Feature::Copying) {
                 return away;
             }
-            Away { weight: Some(member.weight), zone: member.zone.clone(), ..away }
+            let weight = (!member.is_replaced_by_name()).then_some(member.weight);
+            Away { weight, zone: member.zone.clone(), ..away }
         };
         self.members.iter().filter(|member| goes(member) && !nothing(member)).map(record).collect()
+    }
+
+    /// The member number of a node that was removed or replaced by name while it was down, if its
+    /// disk has neither come back nor been given up.
+    pub fn remembered_disk(&self, id: NodeId) -> Option<MemberNumber> {
+        let replaced = self.member_by_id(id).filter(|member| member.is_replaced_by_name());
+        let away = || self.away.iter().find(|away| away.id == id).map(|away| away.number);
+        replaced.map(|member| member.number).filter(|it| !self.lost.contains(it)).or_else(away)
     }
 
     /// The member of this number.

@@ -149,6 +149,8 @@ impl Node {
             shards: directory.shards,
         };
         let is_restored = config.restored || directory.is_restored();
+        let has_own_disk = config.restored && !directory.is_restored();
+        let had_left = state.has_left();
         // A restored node that was alone replaces its ring during the startup. Loading the old
         // ring's revocations first lets that change be noticed.
         if let Some(ring) = state.ring.as_ref().filter(|_| is_restored) {
@@ -179,7 +181,9 @@ impl Node {
         }
         let mut control = Control::new(control, state, rand::rng().random())?;
         control.set_hold_protocol(options.hold_protocol);
-        control.set_replace_by_name(options.replace_by_name);
+        // If a member has the name of a node that has left, it is the one that replaced that node.
+        control.set_replace_by_name(options.replace_by_name && !had_left);
+        control.set_own_disk(has_own_disk);
         control.set_timeout_factor(options.timeout_factor);
         control.set_listen_addr(addr);
         control.set_redis_off(!config.fronts.redis);

@@ -61,6 +61,7 @@ impl Startup<'_> {
             fence_retired_actors(self.state, prepared.iter_mut().map(|one| &mut one.store))?;
         }
         let advertise = self.peers.config.advertise;
+        let is_back = self.config.restored && self.state.has_left();
         let predecessor = self.handle_lost_data(restore_file.as_ref(), &mut prepared)?;
         // A copy at another address may run on the same machine as its original, so the two must
         // not share a restore-detection file.
@@ -70,8 +71,9 @@ impl Startup<'_> {
             restore_file =
                 self.directory.detach_from_original(restore_file, self.config.pages.as_deref())?;
         }
-        // The operator has said not to wait for the original to be gone.
-        if self.options.rejoin {
+        // The operator has said not to wait for the original to be gone. A node that has left has
+        // no original among the members.
+        if self.options.rejoin || is_back {
             self.state.set_predecessor(None);
         }
         self.directory.set_address(advertise);
@@ -162,8 +164,9 @@ impl Startup<'_> {
         // A copy from before the node joined knows no ring, but the node may have joined since.
         let member = state.ring.is_some() || lacks_data && state.bound.is_some();
         // A node that never was a member has no votes to lose. `keep_id` is ignored while the
-        // original runs, because two processes must never share a node ID.
-        if !member || self.config.keep_id && !original_runs {
+        // original runs, because two processes must never share a node ID, and by a node that has
+        // left, because no ring takes its ID back.
+        if !member || self.config.keep_id && !original_runs && !state.has_left() {
             if std::mem::take(&mut state.forgot) {
                 save(directory, state)?;
             }

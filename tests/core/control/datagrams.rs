@@ -311,6 +311,7 @@ fn the_largest_datagrams_fit() {
         peer: Some(far),
         is_reached: true,
         replaces_by_name: true,
+        has_own_disk: true,
         ..any
     };
     let history = history.map(|it| NodeHistory { backup_epoch: Some(Epoch(u32::MAX)), ..it });

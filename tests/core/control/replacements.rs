@@ -4,7 +4,7 @@ use ringdove_core::control::Ask;
 use ringdove_protocol::ring::{Member, NodeId};
 use ringdove_protocol::wire::ProposedChange;
 
-use super::changes::{ask, change, five, leave, ring, settle};
+use super::changes::{ask, change, five, go_on_until, leave, ring, settle};
 use super::net::{Net, finding, seconds};
 
 /// Why a member is not ready, if it is not.
@@ -30,6 +30,23 @@ fn start_namesake(net: &mut Net, of: usize, replaces_by_name: bool) -> usize {
     net.nodes[new].replaces_by_name = replaces_by_name;
     net.start(new);
     new
+}
+
+/// Starts a stopped node's directory on the machine `to`, with `--restored` and `--replace-by-name`.
+fn start_restored(net: &mut Net, from: usize, to: usize) {
+    let mut state = net.nodes[from].disk.clone();
+    let predecessor = state.as_predecessor(Some(net.nodes[from].addr));
+    state.succeed(None, false, &mut net.rng.0);
+    state.set_predecessor(predecessor);
+    net.nodes[to].config.name = net.nodes[from].config.name.clone();
+    net.nodes[to].disk = state;
+    net.nodes[to].replaces_by_name = true;
+    net.nodes[to].has_own_disk = true;
+    net.start(to);
+}
+
+fn remembered_ids(net: &Net) -> Vec<NodeId> {
+    ring(net, 0).away.iter().map(|away| away.id).collect()
 }
 
 fn zone(name: &str, zone: &str) -> ProposedChange {
@@ -100,6 +117,108 @@ fn a_member_that_runs_or_only_restarts_is_not_replaced_by_name() {
     net.start(3);
     net.run(60.0);
     assert_eq!((net.ring_of(0), net.ring_of(new)), (before, None));
+}
+
+#[test]
+fn a_member_is_replaced_by_name_only_once_a_quorum_misses_it() {
+    for count in [3, 4, 5] {
+        let mut net = Net::cluster(14, count);
+        net.run(20.0);
+        let mut by_age = Vec::from_iter(0..count);
+        by_age.sort_by_key(|place| member(&net, net.nodes[*place].disk.id).map(|it| it.number));
+        let old = by_age[count - 1];
+        let cut_from = |net: &mut Net, place| net.cut.extend([(place, old), (old, place)]);
+        // The leader is among them, and they are one member short of a quorum.
+        let minority = (count - 1) / 2;
+        by_age[..minority].iter().for_each(|place| cut_from(&mut net, *place));
+        let new = start_namesake(&mut net, old, true);
+        net.run(120.0);
+        assert_eq!(net.ring_of(new), None, "of {count}");
+        assert!(net.waiting(new).contains("a quorum of the members"), "{}", net.waiting(new));
+        cut_from(&mut net, by_age[minority]);
+        net.run(25.0);
+        assert_eq!(net.ring_of(new), None, "of {count}: the last one has not waited for long");
+        assert!(net.run_until(seconds(30.0), |net| net.nodes[new].view.is_some()), "of {count}");
+    }
+}
+
+#[test]
+fn the_younger_of_two_members_is_replaced_by_name() {
+    let mut net = Net::cluster(15, 2);
+    net.run(20.0);
+    let old = net.nodes[1].disk.id;
+    net.kill(1);
+    let new = start_namesake(&mut net, 1, true);
+    await_admission(&mut net, new);
+    settle(&mut net, 0);
+    assert_eq!((ring(&net, 0).members.len(), remembered_ids(&net)), (2, vec![old]));
+}
+
+#[test]
+fn a_disk_that_was_replaced_by_name_is_remembered_until_it_is_given_up() {
+    let mut net = five(16);
+    let old = net.nodes[3].disk.id;
+    net.kill(3);
+    let new = start_namesake(&mut net, 3, true);
+    await_admission(&mut net, new);
+    // The new node's own disk is gone for certain, which says nothing about the old one.
+    net.wipe(new);
+    net.start(new);
+    await_admission(&mut net, new);
+    settle(&mut net, 0);
+    assert_eq!(remembered_ids(&net), [old]);
+    let id = format!("{:.8}", old.to_string());
+    let reminder = finding(&net, 0, "left-while-down").expect("a reminder");
+    assert!(reminder.what.starts_with("The former n4 was removed"), "{reminder:?}");
+    assert!(reminder.next.contains(&format!("apply leave {id} --lost")), "{reminder:?}");
+    change(&mut net, 0, &[leave(&id, true)]).expect("decided");
+    assert_eq!((ring(&net, 0).members.len(), remembered_ids(&net)), (5, vec![]));
+}
+
+#[test]
+fn a_replaced_node_rejoins_beside_its_replacement_at_any_address_and_time() {
+    for (has_moved, is_removed) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut net = five(17);
+        net.kill(3);
+        let new = start_namesake(&mut net, 3, true);
+        let replacement = await_admission(&mut net, new).id;
+        if is_removed {
+            settle(&mut net, 0);
+        }
+        net.run(5.0);
+        let place = if has_moved { net.add(&[0, 1]) } else { 3 };
+        start_restored(&mut net, 3, place);
+        let rejoined = await_admission(&mut net, place).id;
+        settle(&mut net, 0);
+        let case = format!("moved: {has_moved}, removed: {is_removed}");
+        assert!([replacement, rejoined].iter().all(|id| member(&net, *id).is_some()), "{case}");
+        assert_eq!((ring(&net, 0).members.len(), remembered_ids(&net)), (6, vec![]), "{case}");
+
+        // Of the two members with that name, a new node replaces the one that is down.
+        net.kill(new);
+        net.run(10.0);
+        let next = start_namesake(&mut net, 3, true);
+        await_admission(&mut net, next);
+        go_on_until(&mut net, 0, |ring| ring.member_by_id(replacement).is_none());
+        assert!(member(&net, rejoined).is_some_and(|it| !it.leaving), "{case}");
+    }
+}
+
+#[test]
+fn a_backup_does_not_pass_for_the_disk_that_was_replaced_by_name() {
+    let mut net = five(18);
+    let old = net.nodes[3].disk.id;
+    net.kill(3);
+    let new = start_namesake(&mut net, 3, true);
+    await_admission(&mut net, new);
+    settle(&mut net, 0);
+    let trial = net.add(&[0, 1]);
+    start_restored(&mut net, 3, trial);
+    net.kill(trial);
+    net.nodes[trial].has_own_disk = false;
+    net.start(trial);
+    net.run(90.0);
+    assert_eq!((net.ring_of(trial), remembered_ids(&net)), (None, vec![old]));
 }
 
 #[test]

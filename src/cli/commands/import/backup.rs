@@ -5,7 +5,7 @@
 //! ```
 //!
 //! So siblings stay siblings, values keep their deadlines, expired values are left out, and a
-//! second import duplicates nothing.
+//! second import duplicates nothing. The data directory of a stopped member is read like its backup.
 //!
 //! Invariant: the backup is checked before anything is sent, and is not changed.
 
@@ -22,13 +22,15 @@ use ringdove_protocol::wire::{GetReply, Source};
 use crate::cli::args::expiry::now_ms;
 use crate::cli::args::{Common, ImportArgs};
 use crate::cli::bulk::{self, LineSource};
-use crate::cli::commands::backup_errors::{BackupOperation, failed, has_intact_logs, unusable};
+use crate::cli::commands::backup_errors::{
+    BackupOperation, damaged, failed, has_intact_logs, print_check, unusable,
+};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::typed::lines::key_lines;
-use crate::server::verify_backup;
+use crate::server::{verify, verify_backup};
 
 /// Writes every value of a backup to a cluster.
 pub(super) async fn import_backup(
@@ -47,9 +49,39 @@ pub(super) async fn import_backup(
         None => return Err(unusable(&checked, &args.source, BackupOperation::Import, output)),
     };
     notes.lines().for_each(|line| output.note(line));
+    import_logs(common, args, checked.logs.len(), output).await
+}
+
+/// Writes the values in the data directory of a node that was in a cluster with others. The caller
+/// holds the directory's lock.
+pub(super) async fn import_member(
+    common: &Common,
+    args: &ImportArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let directory = args.source.clone();
+    let verified = rt::blocking(move || verify(&directory)).await;
+    let checked = verified.map_err(|why| failed(&why, BackupOperation::Import))?;
+    if !has_intact_logs(&checked) {
+        print_check(&checked, &args.source, output);
+        return Err(damaged(&checked, &args.source, None));
+    }
+    output.note(
+        "Only the keys of which this node was a replica are imported, and not its hints for other members.",
+    );
+    import_logs(common, args, checked.logs.len(), output).await
+}
+
+/// Writes the values of the source's logs, which have been checked.
+async fn import_logs(
+    common: &Common,
+    args: &ImportArgs,
+    shards: usize,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
     let no_pipe = |error| CliError::io("no pipe for the keys", &error, "nothing was imported");
     let (text, pipe) = std::io::pipe().map_err(no_pipe)?;
-    let (backup, shards) = (args.source.clone(), checked.logs.len());
+    let backup = args.source.clone();
     let reader = rt::spawn(rt::blocking(move || write_lines(&backup, shards, pipe)));
     let exit = bulk::import(common, args, LineSource::Listed(Box::new(text)), output).await?;
     if exit != Exit::Interrupted {

@@ -29,7 +29,7 @@ use ringdove_protocol::wire::StoredLease;
 use ringdove_protocol::wire::{Basis, Consistency, Request};
 use serde::Serialize;
 
-use self::backup::import_backup;
+use self::backup::{import_backup, import_member};
 use self::redis::import_redis;
 use crate::cli::args::expiry::{self, Expiry};
 use crate::cli::args::{Common, Format, ImportArgs};
@@ -102,6 +102,13 @@ pub(crate) async fn import(
     if is_backup(&args.source) {
         return import_backup(common, args, output).await;
     }
+    // Without the flag, a member's old values would become siblings of those that replaced them.
+    if args.skip_existing && args.source.join("shard-0").is_dir() {
+        let notes = MetaFiles::open(&args.source).map_err(|why| refused(&args.source, &why))?;
+        if !ran_alone(&notes).map_err(|why| refused(&args.source, &why))? {
+            return import_member(common, args, output).await;
+        }
+    }
     if args.skip_existing || args.from_line.is_some() {
         return Err(CliError::usage(
             "--skip-existing and --from-line are for files, and this is a directory",
@@ -173,7 +180,8 @@ fn read(directory: &Path, values: &Sender<Vec<StoredValue>>) -> Result<(), CliEr
     if !ran_alone(&notes).map_err(|why| refused(directory, &why))? {
         return Err(CliError::usage(
             format!("{} is from a node that was in a cluster with others", directory.display()),
-            "start that node with --restored instead: so it rejoins, and deleted values stay deleted",
+            "start that node with --restored instead: so it rejoins, and deleted values stay deleted\n\
+             if it was declared lost, add --skip-existing: that imports the keys that the cluster lacks, also deleted ones",
         ));
     }
     let synced = synced_batches(&notes).map_err(|why| refused(directory, &why))?;

@@ -27,6 +27,10 @@ pub(in crate::control) struct Joiner {
     pub(in crate::control) last_seen: Now,
     /// The member whose own directory the node runs on, under a new ID.
     pub(in crate::control) original: Option<NodeId>,
+    /// The IDs that the node's data had before.
+    earlier_ids: Vec<NodeId>,
+    /// Whether the node says that it has the disk of those IDs, and not a backup of it.
+    has_own_disk: bool,
     /// Whether the node replaces the member of its name at any address.
     replaces_by_name: bool,
     /// The newest protocol of the node's release.
@@ -35,6 +39,14 @@ pub(in crate::control) struct Joiner {
     has_name: bool,
     /// Whether the node was the last to answer at its advertised address.
     is_reached: bool,
+}
+
+impl Joiner {
+    /// The member that was removed or replaced while it was down, and whose disk this node brings back.
+    fn returned_disk(&self, ring: &Ring) -> Option<MemberNumber> {
+        let own = self.earlier_ids.iter().filter(|_| self.has_own_disk).chain(&self.original);
+        own.filter_map(|id| ring.remembered_disk(*id)).max()
+    }
 }
 
 impl Core {
@@ -64,6 +76,8 @@ impl Core {
                 since: before.map_or(self.me.now, |joiner| joiner.since),
                 last_seen: self.me.now,
                 original: past.and_then(|past| past.ids.first().copied()),
+                earlier_ids: hello.history.as_ref().map(|it| it.ids.clone()).unwrap_or_default(),
+                has_own_disk: hello.has_own_disk,
                 replaces_by_name: hello.replaces_by_name,
                 speaks: hello.protocols.speaks,
                 // While a cluster is being named, a node may have got its name from another member.
@@ -99,7 +113,8 @@ impl Core {
     /// The member whose directory a node runs on, or whose name and address it has, with a wiped
     /// directory or an old copy. That member cannot be running.
     fn former_self(&self, ring: &Ring, card: &FounderInfo) -> Option<MemberNumber> {
-        let original = self.joiners.get(&card.id).and_then(|joiner| joiner.original);
+        let joiner = self.joiners.get(&card.id);
+        let original = joiner.and_then(|joiner| joiner.original);
         let Phase::Member(members) = &self.phase else { return None };
         let place = (&card.name, card.addr);
         let is_replaced = |member: &&Member| {
@@ -111,15 +126,42 @@ impl Core {
         };
         // A node that was wiped repeatedly matches several members, and replaces the latest.
         let member = ring.members.iter().filter(is_replaced).map(|member| member.number).max();
-        let away = || ring.away.iter().find(|away| Some(away.id) == original);
-        member.or_else(|| away().map(|away| away.number))
+        member.or_else(|| joiner?.returned_disk(ring))
     }
 
-    /// The latest member of a node's name, if the node was started to replace that at any address.
+    /// Whether the member that a node replaces may still have its directory: the node has not brought
+    /// that, and runs at another address than the member last did.
+    pub(in crate::control) fn leaves_disk_behind(
+        &self,
+        ring: &Ring,
+        card: &FounderInfo,
+        old: MemberNumber,
+    ) -> bool {
+        let Phase::Member(members) = &self.phase else { return false };
+        let Some((known, joiner)) = members.others.get(&old).zip(self.joiners.get(&card.id)) else {
+            return false;
+        };
+        ring.member(old).is_some()
+            && known.addr != card.addr
+            && joiner.original != Some(known.id)
+            && joiner.returned_disk(ring) != Some(old)
+    }
+
+    /// The member of a node's name, if the node was started to replace that at any address.
     fn namesake(&self, ring: &Ring, card: &FounderInfo) -> Option<MemberNumber> {
-        let joiner = self.joiners.get(&card.id).filter(|it| it.original.is_none())?;
-        let namesake = ring.members.iter().rfind(|member| member.name == card.name)?;
-        joiner.replaces_by_name.then_some(namesake.number)
+        let Phase::Member(members) = &self.phase else { return None };
+        let joiner = self.joiners.get(&card.id).filter(|it| it.replaces_by_name)?;
+        if joiner.original.is_some() || joiner.returned_disk(ring).is_some() {
+            return None;
+        }
+        let named = || ring.members.iter().filter(|member| member.name == card.name);
+        // Two members have one name after a replaced node has rejoined.
+        let down = named().rfind(|member| !member.leaving && !members.is_up(member.number));
+        let namesake = down.or_else(|| named().next_back())?;
+        // A node that brings data of another ID would wait for ever for the node that replaced it.
+        let has_other_data =
+            !joiner.earlier_ids.is_empty() && !joiner.earlier_ids.contains(&namesake.id);
+        (!has_other_data || !members.is_up(namesake.number)).then_some(namesake.number)
     }
 
     /// The member that was removed while it was down, and whose place a ready node takes.
@@ -129,18 +171,29 @@ impl Core {
         card: &FounderInfo,
     ) -> Option<&'a Away> {
         let joiner = self.joiners.get(&card.id)?;
+        let returned = joiner.returned_disk(ring);
         ring.away.iter().rfind(|away| {
-            Some(away.id) == joiner.original
+            Some(away.number) == returned
                 || away.name == card.name && (away.addr == card.addr || joiner.replaces_by_name)
         })
     }
 
-    /// Whether a node would replace a member at another address that is up, or may only be restarting.
+    /// The member at another address that a node would replace because of its name.
+    pub(super) fn awaited_namesake(&self, card: &FounderInfo) -> Option<MemberNumber> {
+        let Phase::Member(members) = &self.phase else { return None };
+        let ring = &members.ring;
+        self.namesake(ring, card).filter(|namesake| {
+            self.former_self(ring, card) <= Some(*namesake)
+                && (*namesake == members.me || self.leaves_disk_behind(ring, card, *namesake))
+        })
+    }
+
+    /// Whether a node would replace a member at another address that may only be restarting, or that
+    /// too few members see as down.
     pub(in crate::control) fn waits_for_namesake(&self, card: &FounderInfo) -> bool {
         let Phase::Member(members) = &self.phase else { return false };
-        self.namesake(&members.ring, card).is_some_and(|namesake| {
-            self.former_self(&members.ring, card) < Some(namesake)
-                && !members.is_missing(namesake, self.me.now)
+        self.awaited_namesake(card).is_some_and(|namesake| {
+            !self.down_poll.is_missed_by_quorum(members, namesake, self.me.now)
         })
     }
 

@@ -80,7 +80,7 @@ impl Core {
                 answer: true,
                 round: hello.round,
                 leader: members.others.get(&members.leader()).map(|known| known.addr),
-                sighting: hello.seeks.as_ref().map(|it| members.sighting(it, self.me.now)),
+                sighting: members.sighting(&hello, self.me.now),
                 refusal: self.join_refusal(hello.card.id),
                 ..self.member_hello(members, hello.at)
             };
@@ -93,6 +93,7 @@ impl Core {
                 founding.on_hello(&self.me, from, hello, &mut self.effects)
             }
             Phase::Member(members) => {
+                self.down_poll.on_hello(members, &hello, self.me.now);
                 let (id, boot, addr) = (hello.card.id, hello.boot, hello.card.addr);
                 members.seen_at(self.me.now, id, boot, addr, &mut self.effects);
             }

@@ -4,6 +4,7 @@
 //! Invariant: nothing here calls a part. Events that the parts must act on are queued as
 //! [`RingEvent`]s, and `Control` hands them out.
 
+mod down_poll;
 mod joiners;
 mod messaging;
 mod persist;
@@ -34,6 +35,7 @@ use super::ring_analysis::step_times::StepTimes;
 use super::state::proposal::Proposal;
 use super::state::{ControlConfig, ControlState};
 
+use down_poll::DownPoll;
 use joiners::Joiner;
 use persist::PersistState;
 
@@ -112,6 +114,8 @@ pub(super) struct Core {
     pub(super) ignored: IgnoredDatagrams,
     /// Nodes that are ready to join.
     pub(super) joiners: BTreeMap<NodeId, Joiner>,
+    /// Which members miss those that joining nodes would replace by name.
+    down_poll: DownPoll,
     /// When each changing partition entered its current step.
     pub(super) step_times: StepTimes,
     pub(super) progress: ProgressEstimate,
@@ -151,6 +155,7 @@ impl Core {
                 past: None,
                 holds_protocol: false,
                 replaces_by_name: false,
+                has_own_disk: false,
                 timeout_factor: TimeoutFactor::ONE,
                 redis_off: false,
                 dialled: BTreeMap::new(),
@@ -173,6 +178,7 @@ impl Core {
             notices: Vec::new(),
             ignored: IgnoredDatagrams::default(),
             joiners: BTreeMap::new(),
+            down_poll: DownPoll::default(),
             step_times: StepTimes::default(),
             progress: ProgressEstimate::default(),
             founded,

@@ -223,7 +223,8 @@ impl Survey<'_> {
                 format!("members on other machines cannot use the loopback address {own}")
             }
             Obstacle::Refused(_, JoinRefusal::Namesake) => format!(
-                "this node replaces the member {} once that has been down for {} s",
+                "this node replaces the member {} once that has been down for {} s, as seen by a \
+                 quorum of the members",
                 self.me.config.name,
                 MISSING_AFTER.as_secs()
             ),

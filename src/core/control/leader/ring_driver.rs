@@ -313,7 +313,9 @@ pub(in crate::control) fn left_message(core: &Core, ring: &Ring) -> String {
     } else if core.register.may_go() {
         format!(
             "this node has left cluster {cluster} in epoch {epoch}: stop it for good, or start it with \
-             --restored to rejoin"
+             --restored to rejoin. If it was declared lost, rejoining discards the writes that only \
+             it has; to keep them, first stop it, and run `ringdove import DIR --skip-existing` with \
+             its data directory and the --endpoint of a member"
         )
     } else {
         format!(
@@ -333,7 +335,7 @@ fn join_batch_end(core: &Core, ring: &Ring) -> Option<Now> {
 }
 
 /// The ring change that admits a ready node. `None` while the member that it would replace is still
-/// up, or may only be restarting.
+/// up, may only be restarting, or is down for too few members.
 fn join_change(
     core: &Core,
     ring: &Ring,
@@ -359,7 +361,11 @@ fn join_change(
             if let Some(zone) = zone.filter(|zone| !zone.is_empty()) {
                 zone.clone_into(&mut new.zone);
             }
-            Some(RingChange::Succeed { old, new })
+            if core.leaves_disk_behind(ring, card, old) {
+                Some(RingChange::ReplaceByName { old, new })
+            } else {
+                Some(RingChange::Succeed { old, new })
+            }
         }
     }
 }

@@ -56,6 +56,8 @@ pub(super) struct LocalNode {
     pub holds_protocol: bool,
     /// Whether this node, if it is new, replaces the member of its name at any address.
     pub replaces_by_name: bool,
+    /// Whether this node was started with `--restored` on a directory that is not known to be a backup.
+    pub has_own_disk: bool,
     /// Multiplies the deadlines at which this node gives up.
     pub timeout_factor: TimeoutFactor,
     /// Whether this node's Redis front is turned off.
@@ -150,6 +152,7 @@ impl LocalNode {
             cluster_name: self.cluster_name().to_owned(),
             expect: self.config.expect.map(|nodes| Expectation { nodes, seeds: self.seeds.hash }),
             replaces_by_name: self.replaces_by_name && !is_member,
+            has_own_disk: self.has_own_disk && !is_member,
             ..Hello::anonymous(self.card(), at)
         }
     }

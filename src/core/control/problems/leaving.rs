@@ -32,8 +32,9 @@ impl Diagnosis<'_> {
     pub(in crate::control) fn left_away(&self, away: &Away, is_rolled_back: bool) -> Found {
         // Another node may have its name by now.
         let id = format!("{:.8}", away.id.to_string());
-        Problem::LeftWhileDown { name: away.name.clone(), id, is_rolled_back }
-            .of_member(away.number)
+        let is_taken = self.ring.members.iter().any(|member| member.name == away.name);
+        let name = if is_taken { format!("The former {}", away.name) } else { away.name.clone() };
+        Problem::LeftWhileDown { name, id, is_rolled_back }.of_member(away.number)
     }
 
     /// Whether the members that answer would be a quorum of a ring without this member.

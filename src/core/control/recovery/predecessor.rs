@@ -133,7 +133,8 @@ impl PredecessorCheck {
             self.roll_call =
                 RollCall::new(state, addr, Some(predecessor.clone()), now, &mut core.random);
         }
-        let Some(roll_call) = &self.roll_call else { return };
+        let Some(roll_call) = &mut self.roll_call else { return };
+        roll_call.has_own_disk = core.me.has_own_disk;
         // A trial that is moved to the predecessor's own address is meant to replace it.
         let found_earlier =
             predecessor.found_from.is_some_and(|from| from == addr || predecessor.addr != addr);

@@ -50,6 +50,8 @@ pub struct RollCall {
     pub(super) sought: Option<Predecessor>,
     /// Whether the asking node has given up the sought member's ID.
     is_successor: bool,
+    /// Whether the asking node says that it has the sought member's own disk.
+    pub(super) has_own_disk: bool,
     /// Whether the sought member was the only one of its cluster.
     sought_was_alone: bool,
     /// Whether the sought member has certainly run since the roll call began.
@@ -83,6 +85,7 @@ impl RollCall {
             answers: BTreeMap::new(),
             sought,
             is_successor: state.ring.is_none(),
+            has_own_disk: false,
             sought_was_alone: state.ring.is_some() && !state.has_others(),
             found: false,
             echoed: false,
@@ -104,7 +107,11 @@ impl RollCall {
             SoughtMember { id: sought.id, name }
         });
         let question = |at| {
-            let hello = Hello { seeks: seeks.clone(), ..Hello::anonymous(self.card.clone(), at) };
+            let hello = Hello {
+                seeks: seeks.clone(),
+                has_own_disk: self.has_own_disk,
+                ..Hello::anonymous(self.card.clone(), at)
+            };
             (at, Datagram::Hello(hello).encode())
         };
         targets.into_iter().map(question).collect()

@@ -455,6 +455,11 @@ impl ControlState {
         ring.is_some_and(|ring| ring.members.iter().any(|member| member.id != self.id))
     }
 
+    /// Whether this node knows that it has left its cluster.
+    pub fn has_left(&self) -> bool {
+        self.ring.as_ref().is_some_and(|ring| ring.member_by_id(self.id).is_none())
+    }
+
     /// The protocol that a release must speak to run on this state and the data beside it; 0 if any
     /// release may.
     pub fn protocol_needed(&self) -> u16 {

@@ -8,6 +8,11 @@ use crate::shard::Shard;
 impl Shard {
     /// Appends the actors that a new view's ring lists to the list in this shard's log.
     pub(in crate::shard) fn update_retired_actors(&mut self, view: &View) {
+        // A node that has left can copy nothing again, and its disk may have the only copy of
+        // writes of these actors. So it keeps its slots and hints as they are.
+        if !view.is_member() {
+            return;
+        }
         if self.core.view.is_none() {
             // Hints of listed actors were delivered before the listing, but the record of that may
             // be in a part of the log that was lost.

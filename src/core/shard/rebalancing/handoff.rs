@@ -254,6 +254,10 @@ impl OutgoingSlots {
         // Answers under the ring before do not count, and may not be sent.
         self.unanswered.clear();
         let mut known = std::mem::take(&mut self.slots);
+        // A node that has left hands nothing off, so it drops and rebuilds no copy either.
+        if !view.is_member() {
+            return Vec::new();
+        }
         let all = view.ring.partitions.iter().enumerate();
         let lost = all.clone().filter(|(_, partition)| partition.former.contains(&view.me));
         let lost = lost.flat_map(|(index, _)| view.ring.slots_of(index));

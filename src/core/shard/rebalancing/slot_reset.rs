@@ -20,7 +20,7 @@
 //! stale slot had is lost.
 //!
 //! Invariant: the counters of this shard's actor survive a reset, because other nodes know its
-//! dots. Answers to requests from before the reset do not count.
+//! dots. Answers to requests from before the reset do not count. A node that has left resets nothing.
 
 use std::collections::BTreeSet;
 
@@ -145,7 +145,7 @@ impl Shard {
 
     /// Rebuilds a slot without the dots of retired actors. It is then copied from the beginning.
     pub(in crate::shard) fn rebuild_stale_slot(&mut self, slot: Slot) {
-        let Some(view) = self.core.view.clone() else { return };
+        let Some(view) = self.core.view.clone().filter(View::is_member) else { return };
         log::debug!("slot {} is older than a peer's folded clock, and is rebuilt", slot.number());
         // Deletes leave no value in the log, so they come from the recently coordinated writes.
         let written = self.puts.dedup_cache.writes_in(&[slot].into(), self.core.store.retired());

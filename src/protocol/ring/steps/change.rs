@@ -43,6 +43,14 @@ pub enum RingChange {
         /// The node that replaces it.
         new: Newcomer,
     },
+    /// Like [`RingChange::Succeed`], for a node that neither has the member's directory nor runs at
+    /// its address. That directory may still exist, so the ring will remember it.
+    ReplaceByName {
+        /// The old member, which is down.
+        old: MemberNumber,
+        /// The node that replaces it.
+        new: Newcomer,
+    },
     /// A member hands over all its partitions, and then leaves. It may be down.
     Leave(MemberNumber),
     /// A member leaves, and another one takes its weight. The other one has been admitted before.
@@ -191,7 +199,7 @@ fn needs_new_plan(ring_change: &RingChange, next: &Ring) -> bool {
         }
         RingChange::Admit(_) | RingChange::Manual(_) => !next.settings.manual,
         // The successor of a member that waits for an operator to give it data waits, too.
-        RingChange::Succeed { old, .. } => {
+        RingChange::Succeed { old, .. } | RingChange::ReplaceByName { old, .. } => {
             !next.settings.manual
                 || next.member(*old).is_none()
                 || next.partitions.iter().any(|at| at.concerns(*old))
@@ -269,6 +277,7 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
     match ring_change {
         RingChange::Admit(newcomer) => admit(next, newcomer),
         RingChange::Succeed { old, new } => succeed(next, *old, new),
+        RingChange::ReplaceByName { old, new } => replace_by_name(next, *old, new),
         RingChange::Leave(number) => {
             member(next, *number)?.leaving = true;
             next.placement.next_zones.remove(number);
@@ -283,7 +292,10 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
                 let what = format!("member {new} cannot replace member {old}");
                 return refused(what, "name a member that stays");
             }
-            successor.weight = weight;
+            // A member that was replaced by name has no weight left to hand over.
+            if weight > 0 {
+                successor.weight = weight;
+            }
             grant(next, &RingChange::Leave(*old))
         }
         RingChange::Weight(number, 0) => refused(
@@ -334,7 +346,9 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
         RingChange::Abort => {
             // A lost member, or the old ID of a node that has rejoined, cannot come back.
             let goes = |member: &Member| {
-                next.lost.contains(&member.number) || member.leaving && next.is_reborn(member)
+                next.lost.contains(&member.number)
+                    || member.is_replaced_by_name()
+                    || member.leaving && next.is_reborn(member)
             };
             let go: Vec<_> = next.members.iter().map(goes).collect();
             next.members.iter_mut().zip(go).for_each(|(member, goes)| member.leaving = goes);
@@ -390,12 +404,34 @@ fn succeed(next: &mut Ring, old: MemberNumber, new: &Newcomer) -> Result<(), Ref
         next.away.remove(at);
         return admit(next, new);
     }
+    take_place(next, old, new)?;
+    let before = member(next, old)?;
+    // If it was replaced by name, its directory is accounted for now, and needs no record any more.
+    before.weight = before.weight.max(1);
+    before.addr = new.addr;
+    Ok(())
+}
+
+fn replace_by_name(next: &mut Ring, old: MemberNumber, new: &Newcomer) -> Result<(), Refused> {
+    take_place(next, old, new)?;
+    member(next, old)?.weight = 0;
+    Ok(())
+}
+
+/// Admits a node in place of a member, which leaves and keeps its address.
+fn take_place(next: &mut Ring, old: MemberNumber, new: &Newcomer) -> Result<(), Refused> {
     let before = member(next, old)?.clone();
     for member in entries_of(&mut next.members, &before) {
         member.name.clone_from(&new.name);
-        member.addr = new.addr;
+        if member.number != old && !member.is_replaced_by_name() {
+            member.addr = new.addr;
+        }
     }
     admit(next, new)?;
+    // Another node has taken its place already, so this one joins beside that.
+    if before.is_replaced_by_name() {
+        return Ok(());
+    }
     let new = MemberNumber(next.highest);
     grant(next, &RingChange::Replace { old, new })?;
     // A lost disk does not cancel a leave. But a new node may take the place of a member that was given up.

@@ -196,6 +196,11 @@ pub struct Hello {
     /// protocol 10 do not read this, and admit it as a further member.
     #[serde(default, skip_serializing_if = "std::ops::Not::not", rename = "n")]
     pub replaces_by_name: bool,
+    /// Whether the sender was started with `--restored` on a directory that is not known to be a
+    /// backup. If its earlier ID was removed while it was down, this is the disk that the ring remembers.
+    /// Releases up to 0.1.3 do not read this, and recognise that disk only by name and address.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not", rename = "d")]
+    pub has_own_disk: bool,
 }
 
 /// The settings of a node that was started with `--expect`.
@@ -227,7 +232,7 @@ pub enum JoinRefusal {
     Loopback,
     /// A member that is up has the node's advertised address.
     Taken,
-    /// The node would replace the member of its name, which has not been down for long.
+    /// The node would replace the member of its name, which a quorum has not seen down for long.
     Namesake,
     /// The cluster has gone back to backups from before the node joined, and the node has its later data.
     RolledBack,
@@ -262,6 +267,7 @@ impl Hello {
             refusal: None,
             is_reached: false,
             replaces_by_name: false,
+            has_own_disk: false,
         }
     }
 

@@ -104,6 +104,8 @@ pub(crate) struct Node {
     pub(crate) holds_protocol: bool,
     /// Whether the node is started with `--replace-by-name`.
     pub(crate) replaces_by_name: bool,
+    /// Whether the node is started with `--restored` on its own directory.
+    pub(crate) has_own_disk: bool,
     pub(crate) paused: Duration,
     /// The node's side of a network split. Different sides cannot reach each other.
     pub(crate) part: u8,
@@ -197,6 +199,7 @@ impl<W: Observer> Machines<W> {
                 wall_ahead_ms: 0,
                 holds_protocol: false,
                 replaces_by_name: false,
+                has_own_disk: false,
                 paused: Duration::ZERO,
                 part: 0,
                 view: None,
@@ -231,6 +234,7 @@ impl<W: Observer> Machines<W> {
             let uptime_ms = (self.now - booted).as_millis() as u64;
             machine.set_machine_boot(MachineBoot { id, uptime_ms });
         }
+        machine.set_own_disk(node.has_own_disk);
         (node.start, node.born, node.paused) = (node.start + 1, self.now, Duration::ZERO);
         node.view = None;
         self.step(at, Event::Tick);

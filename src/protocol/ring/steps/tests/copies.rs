@@ -183,6 +183,19 @@ fn the_only_replica_of_a_zone_is_replaced_after_a_wipe() {
     assert!(ring.partitions.iter().all(|at| same_members(&at.row, &numbers(&[2, 3, 4]))));
 }
 
+#[test]
+fn the_only_replica_of_a_zone_is_replaced_by_name_and_its_disk_is_remembered() {
+    let (mut ring, old) = (with_copies("abb", "a=1 b=2"), MemberNumber(1));
+    let before = ring.members[0].clone();
+    let new = Newcomer { zone: "a".into(), ..newcomer(4) };
+    apply(&mut ring, &[RingChange::ReplaceByName { old, new }]);
+    apply(&mut ring, &[RingChange::Abort]);
+    finish(&mut ring, &[old]);
+    assert_complete(&ring, "replaced by name");
+    let away = Vec::from_iter(ring.away.iter().map(|away| (away.id, away.addr)));
+    assert_eq!(away, [(before.id, before.addr)]);
+}
+
 /// A ring in which every partition's replica in zone a is being replaced by one in zone b.
 fn moving_to_b() -> Ring {
     let mut ring = with_copies("abb", "a=1 b=1");
