@@ -58,6 +58,7 @@ fn voice(ring: &Ring) -> LocalMember {
         protocols: Default::default(),
         notices: Vec::new(),
         wall_ms: 0,
+        start_time: Default::default(),
         addr_version: 1,
     }
 }
