@@ -95,8 +95,10 @@ struct Faults {
 struct World<'s> {
     machines: Machines<Unobserved>,
     faults: Vec<Faults>,
-    /// By how much the time of a node may be wrong.
-    allowed_ms: u64,
+    has_small_steps: bool,
+    has_pauses: bool,
+    /// Whether most clocks have been set to another time.
+    is_majority_set: bool,
     seen: &'s mut Seen,
 }
 
@@ -114,7 +116,14 @@ impl<'s> World<'s> {
             machines.boot(at);
         }
         let faults = vec![Faults::default(); count];
-        World { machines, faults, allowed_ms: MEASURING_ERROR_MS, seen }
+        World {
+            machines,
+            faults,
+            has_small_steps: false,
+            has_pauses: false,
+            is_majority_set: false,
+            seen,
+        }
     }
 
     fn all(&self) -> Range<usize> {
@@ -146,14 +155,28 @@ impl<'s> World<'s> {
         self.set_most_clocks()
     }
 
+    /// By how much the time of a node may be wrong.
+    fn allowed_ms(&self) -> u64 {
+        if self.is_majority_set {
+            return u64::MAX;
+        }
+        // A clock within the tolerance of the majority is used, and so is one that has moved by less
+        // than the tolerance since.
+        let by_steps = if self.has_small_steps { 2 * CLOCK_TOLERANCE_MS } else { 0 };
+        // A paused member answers late, and a reading is wrong by up to half of its round trip.
+        let by_delays = if self.has_pauses { CLOCK_TOLERANCE_MS } else { MEASURING_ERROR_MS };
+        by_steps + by_delays
+    }
+
     /// Runs for so long, and checks the time of every node after every event.
     fn run(&mut self, length: Duration) -> Result<(), Violation> {
-        let World { machines, faults, allowed_ms, .. } = self;
+        let allowed_ms = self.allowed_ms();
+        let World { machines, faults, .. } = self;
         let mut violation = None;
         machines.run_until(length, |machines| {
             violation = faults.iter().enumerate().find_map(|(at, faults)| {
                 let error_ms =
-                    machines.time_error_ms(at).filter(|ms| ms.unsigned_abs() > *allowed_ms)?;
+                    machines.time_error_ms(at).filter(|ms| ms.unsigned_abs() > allowed_ms)?;
                 let is_exempt = machines.nodes[at].disk.time == faults.saved_at_reboot;
                 let what = format!("the time of n{} is off by {error_ms} ms", at + 1);
                 (!is_exempt).then(|| Violation::new("time", what))
@@ -206,9 +229,7 @@ impl<'s> World<'s> {
                 self.step_minority(|_| ahead_ms);
             }
             3 if self.machines.rng.chance(0.3) => {
-                // A clock within the tolerance of the majority is used, and so is one that has moved
-                // by less than the tolerance since.
-                self.allowed_ms = 2 * CLOCK_TOLERANCE_MS + MEASURING_ERROR_MS;
+                self.has_small_steps = true;
                 self.step_minority(|ahead_ms| ahead_ms + SMALL_STEP_MS);
             }
             3 => {
@@ -229,6 +250,7 @@ impl<'s> World<'s> {
             }
             9 => self.draw_group().into_iter().for_each(|at| self.machines.kill(at)),
             10 => {
+                self.has_pauses = true;
                 let until = self.machines.now + self.machines.rng.micros(100_000, 8_000_000);
                 for at in self.draw_group() {
                     self.machines.nodes[at].paused = until;
@@ -339,7 +361,7 @@ impl<'s> World<'s> {
         for at in 0..=self.faults.len() / 2 {
             self.machines.nodes[at].wall_ahead_ms = ahead_ms;
         }
-        self.allowed_ms = u64::MAX;
+        self.is_majority_set = true;
         self.settle("follow", |world| {
             let follows = |at: &usize| {
                 let error_ms = world.machines.time_error_ms(*at);
