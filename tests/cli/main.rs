@@ -23,6 +23,7 @@ mod failover;
 mod files;
 mod help;
 mod history;
+mod imports;
 mod interrupts;
 mod keys;
 #[cfg(target_os = "linux")]

@@ -29,7 +29,7 @@ fn a_row_that_does_not_fit_its_header_is_refused() {
 }
 
 #[test]
-fn ignored_columns_and_fields_and_missing_lines_are_named() {
+fn ignored_columns_and_fields_are_named() {
     let dir = directory();
     let peer = Peer::start(dir.path());
     let table = b"key,value,expiry,empty,value\na,1,,,\nb,2,1h,,3,\n";
@@ -42,11 +42,6 @@ fn ignored_columns_and_fields_and_missing_lines_are_named() {
         (r#"{"key":"d","values":[{"value":1},{"valeu":2}]}"#, r#""valeu" was ignored"#),
         (r#"{"key":"e","value":1,"data_type":"list"}"#, r#""data_type" was ignored"#),
         (r#"{"key":"f","data_type":"set","members":[{"member":"x","ttl":1}]}"#, r#""ttl" was"#),
-        (
-            r#"{"key":"g","data_type":"set","members":[{"member":"x"}],"parts":2}"#,
-            "only 1 of the 2 parts of the set g",
-        ),
-        (r#"{"key":"h","value":1,"data_types":["plain","set"]}"#, "only 1 of the 2 types of h"),
     ] {
         let twice = format!("{line}\n{line}\n");
         assert_says(&peer.fed(&["import", "-"], twice.as_bytes()).with(0), note);

@@ -103,7 +103,7 @@ fn an_import_names_a_list_of_which_a_line_is_missing() {
     let dir = directory();
     let peer = Peer::start(dir.path());
     let first_of_two = JOBS.replace("]}", r#"],"parts":2}"#);
-    let notes = peer.fed(&["import", "-"], first_of_two.as_bytes()).with(0).err;
+    let notes = peer.fed(&["import", "-"], first_of_two.as_bytes()).with(1).err;
     assert!(notes.contains("1 of the 2 parts of the list serial:q/jobs"), "{notes}");
 }
 

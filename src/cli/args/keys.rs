@@ -169,11 +169,12 @@ be in REDISCLI_AUTH. Each key of the server replaces the one here, and each data
 bucket that SELECT chooses for it. The rest of this text is about files and directories.
 
 A key that has other values keeps them: they and the imported ones become siblings. In a serial
-bucket its line fails. With --skip-existing such keys are left as they are. Values expire when they
-would have in their old cluster. Those that have expired already are counted and left out.
+bucket its line fails. Values expire when they would have in their old cluster. Those that have
+expired already are counted and left out.
 
 A collection gets the members that it lacks. A counter or a member that exists with other contents
-keeps them, and its line counts as failed, or as skipped with --skip-existing.
+keeps them, and its line counts as failed. With --skip-existing, no key that exists is changed.
+If a large collection is left incomplete, the command names it and does not exit with 0.
 
 If an import does not finish, run it again: no value is doubled. But values that were replaced or
 deleted since the first import come back.
@@ -197,7 +198,7 @@ pub(crate) struct ImportArgs {
     /// of a Redis server
     #[arg(value_name = "FILE|-|DIRECTORY|URL")]
     pub source: PathBuf,
-    /// Skip keys that have other values; a collection that only lacks members may still get them
+    /// Leave every key alone that exists already
     #[arg(long)]
     pub skip_existing: bool,
     /// With a URL: copy its one database into this bucket

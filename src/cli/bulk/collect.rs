@@ -9,10 +9,9 @@ use async_channel::{Receiver, Sender};
 use indicatif::{ProgressBar, ProgressStyle};
 use ringdove_io::rt;
 
-use super::remainder::Remainder;
+use super::remainder::{Remainder, Stop};
 use super::report::Summary;
 use super::request::{Line, LineResult, WorkerEvent};
-use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::process::termination;
@@ -38,15 +37,16 @@ pub(super) async fn watch_interrupts(
     }
 }
 
-/// Counts results as they arrive, and prints those of reads in the order of the lines. Returns the
-/// error that stopped the command, if any.
+/// Counts results as they arrive, and prints those of reads in the order of the lines. Returns what is
+/// left if the command has stopped.
 pub(super) async fn collect(
     news: &Receiver<WorkerEvent>,
     output: &mut Output,
     summary: &mut Summary,
     progress: &ProgressBar,
-) -> Option<CliError> {
-    let (mut unreachable, mut rest) = (None, Remainder::default());
+) -> Remainder {
+    let mut unreachable = None;
+    let mut rest = Remainder::default();
     let mut waiting: BTreeMap<u64, LineResult> = BTreeMap::new();
     let mut expected = 0;
     let reads = summary.prints();
@@ -67,6 +67,10 @@ pub(super) async fn collect(
                 progress.suspend(|| output.note(&output.advice.complete(&said)));
                 continue;
             }
+            WorkerEvent::NoQuorum(problem) => {
+                rest.stop(Stop::NoQuorum(problem));
+                continue;
+            }
         };
         if !reads {
             rest.note(one.number, &one.outcome);
@@ -83,13 +87,16 @@ pub(super) async fn collect(
             output.flush();
         }
         if output.is_closed() {
-            return None;
+            return Remainder::default();
         }
     }
     for (_, one) in waiting {
         tell(one, output);
     }
-    unreachable.or_else(|| rest.error(summary))
+    if let Some(error) = unreachable {
+        rest.stop(Stop::Unreachable(error));
+    }
+    rest
 }
 
 /// A progress bar on a terminal, otherwise a hidden one.

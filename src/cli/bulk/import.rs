@@ -13,20 +13,56 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{Consistency, Request};
 
-use super::request::{ImportTerms, LineOutcome, Worker, WorkerEvent};
+use super::multiline::{Effect, Piece};
+use super::request::{ImportOptions, ImportTerms, LineOutcome, Worker, WorkerEvent};
 use super::typed::CONTRADICTED;
 use crate::cli::args::expiry::{Expiry, is_same_deadline};
 use crate::cli::error::type_names::noun;
 use crate::cli::input::Entry;
 use crate::cli::requests::reads::is_counter;
+use crate::cli::typed::import::{KeyOrigin, MAY_EXIST, Presence};
 
 impl Worker {
-    /// Writes those values of a line that the key does not have.
+    /// Imports the line with this number, and records its part in a key of several lines.
     pub(super) async fn import(
         &self,
         key: &Key,
+        (number, entry): (u64, Entry),
+        ImportOptions { chosen, skip_existing }: ImportOptions,
+        done: &Sender<WorkerEvent>,
+    ) -> LineOutcome {
+        let piece = Piece::of(number, &entry);
+        let earlier = piece.as_ref().map(|it| self.multiline.earlier(it)).unwrap_or_default();
+        let origin = KeyOrigin::new(skip_existing, earlier.is_new);
+        let beside = entry.types.is_mixed() && earlier.is_found;
+        let terms = ImportTerms { chosen, origin: &origin, beside };
+        let (outcome, presence) = match &entry.typed {
+            Some(line) => self.import_typed(key, line, terms, done).await,
+            None => {
+                let outcome = self.import_values(key, entry, terms, done).await;
+                let presence = match outcome {
+                    LineOutcome::Written | LineOutcome::Unchanged => Some(Presence::Whole),
+                    LineOutcome::Skipped => Some(Presence::Absent),
+                    _ => None,
+                };
+                (outcome, presence)
+            }
+        };
+        if let Some(piece) = piece {
+            let has_written = matches!(outcome, LineOutcome::Written | LineOutcome::Unknown(_));
+            let is_void = matches!(outcome, LineOutcome::Expired | LineOutcome::NoValue);
+            let effect = (!is_void).then_some(Effect { has_written, presence });
+            self.multiline.record(piece, &origin, effect);
+        }
+        outcome
+    }
+
+    /// Writes those values of a line that the key does not have.
+    async fn import_values(
+        &self,
+        key: &Key,
         entry: Entry,
-        ImportTerms { chosen, skip_existing, beside }: ImportTerms,
+        ImportTerms { chosen, origin, beside }: ImportTerms<'_>,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
         if entry.values.is_empty() {
@@ -49,7 +85,7 @@ impl Worker {
         let reading = Consistency { level: None, ..chosen };
         // A value cannot become the sibling of a counter or a collection.
         let other_type = |noun: &str| {
-            if skip_existing {
+            if origin.is_kept() {
                 return LineOutcome::Skipped;
             }
             self.values.failed.add(live.len());
@@ -75,9 +111,15 @@ impl Worker {
         if got.as_ref().is_some_and(is_counter) && twins.contains(&None) {
             return other_type(noun(DataType::String));
         }
-        // A key that has only values of this line is not skipped, so an interrupted import can be
-        // completed.
-        if skip_existing && (others || got.as_ref().is_some_and(|got| got.omitted > 0)) {
+        let has_omitted = got.as_ref().is_some_and(|got| got.omitted > 0);
+        if let Some(got) = got.as_ref().filter(|got| got.is_missing())
+            && !origin.note_missing(got.is_short())
+        {
+            self.values.failed.add(live.len());
+            return LineOutcome::Failed(MAY_EXIST.to_owned());
+        }
+        // A sibling that the key lacks has probably been removed, when its conflict was resolved.
+        if origin.is_kept() && (others || has_omitted || twins.contains(&None)) {
             return LineOutcome::Skipped;
         }
         let (mut how, mut expired) = (LineOutcome::Unchanged, entry.values.len() - live.len());

@@ -19,9 +19,10 @@ use ringdove_protocol::wire::{Consistency, DeleteKeys};
 use super::backpressure::InFlightBudget;
 use super::collect::{collect, progress, watch_interrupts};
 use super::key_locks::KeyLocks;
+use super::multiline::{Ending, MultilineKeys, Piece};
 use super::read_only::Refusals;
 use super::report::Summary;
-use super::request::{BulkAction, ImportCounts, Line, Worker};
+use super::request::{BulkAction, ImportCounts, ImportOptions, Line, Worker};
 use super::shortfalls::Shortfalls;
 use super::source::{InputFormat, Source, TextStream};
 use super::ttls::Ttls;
@@ -34,7 +35,6 @@ use crate::cli::exit::Exit;
 use crate::cli::input::{self, Entry, Objection, Omissions, Preflight, Record, Records, Wanted};
 use crate::cli::output::Output;
 use crate::cli::requests::leases;
-use crate::cli::words::count;
 
 /// The number of lines read ahead of the workers.
 const READ_AHEAD_LINES: usize = 256;
@@ -100,17 +100,15 @@ impl Job<'_> {
         let records = records.map_err(|error| input::read_error(file, &error, NOTHING_SENT))?;
         let records = records.map_err(|invalid| refused(&name, &invalid.what(), AS_SAID))?;
         // Only writes need locks: of several lines with the same key, the last one must win.
-        let locks = (!matches!(
-            self.request,
-            BulkAction::Get { .. } | BulkAction::Export { .. } | BulkAction::Snapshot { .. }
-        ))
-        .then(KeyLocks::default);
+        let locks = self.request.writes().then(KeyLocks::default);
         let from = self.lines.from_line.unwrap_or(1);
+        let multiline = Arc::new(MultilineKeys::default());
         let reader = {
             let stop = Arc::clone(&stop);
+            let multiline = Arc::clone(&multiline);
             std::thread::Builder::new()
                 .name("lines".to_owned())
-                .spawn(move || read(records, from, &lines, locks.as_ref(), &stop))
+                .spawn(move || read(records, from, &multiline, &lines, locks.as_ref(), &stop))
         };
         let reader =
             reader.map_err(|error| CliError::io("no thread for reading", &error, NOTHING_SENT))?;
@@ -120,7 +118,7 @@ impl Job<'_> {
         let (ttls, values) = (Arc::new(Ttls::default()), Arc::new(ImportCounts::default()));
         let shortfalls = Arc::new(Shortfalls::default());
         let work = Worker {
-            client,
+            client: client.clone(),
             bucket,
             input: to_do.clone(),
             stop,
@@ -130,7 +128,7 @@ impl Job<'_> {
             ttls: Arc::clone(&ttls),
             values: Arc::clone(&values),
             shortfalls: Arc::clone(&shortfalls),
-            begun: Arc::default(),
+            multiline: Arc::clone(&multiline),
         };
         if self.deletes_together() {
             let (rest, left) = async_channel::bounded(READ_AHEAD_LINES);
@@ -144,7 +142,7 @@ impl Job<'_> {
         drop((work, done));
 
         let started = Instant::now();
-        let stopped = collect(&ended, output, summary, &progress).await;
+        let mut rest = collect(&ended, output, summary, &progress).await;
         progress.finish_and_clear();
         summary.imported = summary.imported.map(|_| values.imported.get());
         (summary.failed_values, summary.expired_values) =
@@ -157,17 +155,23 @@ impl Job<'_> {
         summary.problems.sort_by_key(|problem| problem.line);
         summary.seconds = started.elapsed().as_secs_f64();
         summary.interrupted = bell.try_recv().is_ok();
+        if let BulkAction::Import(ImportOptions { skip_existing, .. }) = self.request {
+            let has_stopped = rest.has_stopped() || summary.interrupted;
+            let ending = Ending { skip_existing, has_stopped, has_line_numbers: !summary.listed };
+            for key in multiline.incomplete(&client, ending).await {
+                if key.is_changed {
+                    rest.include(key.first_line);
+                }
+                let said = summary.add_incomplete(key, output.format);
+                output.say(&said);
+            }
+        }
         if let Some(watch) = watch {
             watch.cancel().await;
         }
-        if let Some(mut failure) = stopped {
+        if let Some(failure) = rest.error(summary) {
             // The reader is not joined, because it may be blocked on a pipe. It ends with the
             // process.
-            if summary.next_line.is_none() {
-                let sent = count(summary.lines, "line was sent", "lines were sent");
-                failure.state =
-                    format!("{sent}, with the results counted above; the rest was not sent");
-            }
             return Err(failure);
         }
         if summary.interrupted || output.is_closed() {
@@ -177,9 +181,6 @@ impl Job<'_> {
             Ok(Ok(omissions)) => {
                 if self.wanted() != Wanted::Keys {
                     omissions.ignored().iter().for_each(|note| output.note(note));
-                }
-                if self.wanted() == Wanted::Values {
-                    omissions.incomplete().iter().for_each(|note| output.note(note));
                 }
                 Ok(())
             }
@@ -202,7 +203,7 @@ impl Job<'_> {
 
     fn wanted(&self) -> Wanted {
         match self.request {
-            BulkAction::Put { .. } | BulkAction::Import { .. } => Wanted::Values,
+            BulkAction::Put { .. } | BulkAction::Import(_) => Wanted::Values,
             BulkAction::Get { .. } | BulkAction::Export { .. } | BulkAction::Snapshot { .. } => {
                 Wanted::Keys
             }
@@ -231,7 +232,7 @@ impl Job<'_> {
             }
             Some((what, Objection::WrongFormat(next))) => {
                 let next = match self.request {
-                    BulkAction::Import { .. } => IMPORT_FORMAT_ADVICE,
+                    BulkAction::Import(_) => IMPORT_FORMAT_ADVICE,
                     _ if self.lines.format.is_none() => next,
                     _ => AS_SAID,
                 };
@@ -258,6 +259,7 @@ fn refused(name: &str, what: &str, next: &str) -> CliError {
 fn read(
     mut records: Records<TextStream>,
     from: u64,
+    multiline: &MultilineKeys,
     lines: &Sender<Line>,
     locks: Option<&KeyLocks>,
     stop: &AtomicBool,
@@ -272,6 +274,9 @@ fn read(
             omissions.add(number, entry);
         }
         if number < from {
+            if let Some(piece) = entry.ok().and_then(|entry| Piece::of(number, &entry)) {
+                multiline.pass_over(piece);
+            }
             continue;
         }
         let permit = budget.acquire(entry.as_ref().map_or(0, Entry::len));

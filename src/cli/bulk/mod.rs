@@ -9,15 +9,14 @@
 //!
 //! Invariants:
 //!
-//! - Every line is counted once, with its known outcome, and a failed line stops no other.
+//! - Every line is counted once, with its known outcome, and an invalid line stops no other.
 //! - Lines with the same key are written one after another, so the last one wins.
 //! - `put` accepts the output of `get`. A value that cannot be printed as a line is reported.
 //! - Input in another format is refused before anything is sent.
-//! - Lines stay unsent only if no endpoint can be reached, the node is read-only, the command is
-//!   interrupted, or its output is closed. The summary says so.
+//! - Lines stay unsent only if no endpoint can be reached, the node is read-only, a key has no quorum,
+//!   the command is interrupted, or its output is closed. The summary says so.
 
 mod backpressure;
-mod begun;
 mod collect;
 mod delete;
 mod export;
@@ -25,6 +24,7 @@ mod exported;
 mod import;
 mod job;
 mod key_locks;
+mod multiline;
 mod print;
 mod put;
 mod read_only;
@@ -45,7 +45,7 @@ use ringdove_protocol::wire::Level;
 
 use self::job::Job;
 use self::report::Summary;
-use self::request::BulkAction;
+use self::request::{BulkAction, ImportOptions};
 use self::resp::RespExport;
 use super::args::{
     Common, DeleteArgs, ExportArgs, ExportFormat, Format, GetArgs, ImportArgs, LinesArgs,
@@ -107,7 +107,7 @@ pub(crate) async fn import(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let chosen = args.level.with(args.options);
-    let request = BulkAction::Import { chosen, skip_existing: args.skip_existing };
+    let request = BulkAction::Import(ImportOptions { chosen, skip_existing: args.skip_existing });
     let lines = LinesArgs { from_line: args.from_line, ..of_json(args.pace.in_flight) };
     let job = Job { common, bucket: None, lines, request };
     let mut summary = Summary::of_imports();

@@ -3,6 +3,7 @@
 
 use serde::Serialize;
 
+use super::multiline::Incomplete;
 use super::request::LineOutcome;
 use super::resp::RespExport;
 use crate::cli::args::Format;
@@ -49,7 +50,10 @@ pub(super) struct Summary {
     /// Keys that have all values of their line already.
     #[serde(skip_serializing_if = "Option::is_none")]
     unchanged: Option<u64>,
-    /// Keys that were left alone because they have other values, or their line is a lease.
+    /// Keys of several lines of which the cluster has only a part, or may have.
+    #[serde(skip_serializing_if = "is_zero")]
+    incomplete: u64,
+    /// Lines that were left out because their key existed with other contents, or they are leases.
     #[serde(skip_serializing_if = "is_zero")]
     skipped: u64,
     /// Lines that were not written because all their values had expired.
@@ -64,7 +68,7 @@ pub(super) struct Summary {
     /// Whether an interrupt left the remaining lines unsent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub interrupted: bool,
-    /// After a load that stopped because a node is read-only: the first line that may be missing.
+    /// After a load that stopped because of the cluster: the first line that may be missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_line: Option<u64>,
     pub seconds: f64,
@@ -94,6 +98,17 @@ pub(super) struct Problem {
     message: String,
 }
 
+impl Problem {
+    fn text(&self, format: Format) -> String {
+        let Problem { line, outcome, message } = self;
+        match (format, line) {
+            (Format::Json, _) => render::json_line(self),
+            (Format::Table, None) => format!("{outcome}: {message}\n"),
+            (Format::Table, Some(line)) => format!("line {line}: {outcome}: {message}\n"),
+        }
+    }
+}
+
 /// The summary of an import of a backup. A backup is a directory, so `imported`, `failed`,
 /// `expired` and `problems` mean what they mean for the import of a data directory: the counts are
 /// of values, and the problems are strings. The other counts are of keys.
@@ -107,6 +122,8 @@ struct BackupImportJson<'a> {
     written: u64,
     unchanged: u64,
     skipped: u64,
+    #[serde(skip_serializing_if = "is_zero")]
+    incomplete: u64,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     interrupted: bool,
     seconds: f64,
@@ -167,7 +184,7 @@ impl Summary {
             Exit::Interrupted
         } else if self.unknown > 0 {
             Exit::LevelNotMet
-        } else if self.failed > 0 {
+        } else if self.failed > 0 || self.incomplete > 0 {
             Exit::Error
         } else if self.conflicts.unwrap_or(0) > 0 {
             Exit::Conflict
@@ -178,13 +195,32 @@ impl Summary {
         }
     }
 
+    /// The exit code of a load that has stopped without a quorum. `delete --prefix` has that of a list
+    /// of keys.
+    pub(super) fn exit_without_quorum(&self) -> Exit {
+        if self.listed && self.deleted.is_some() { Exit::LevelNotMet } else { self.exit() }
+    }
+
+    /// Counts a key that an import has left incomplete, and returns the text to report. All such keys
+    /// are named, after the problems of lines.
+    pub(super) fn add_incomplete(&mut self, key: Incomplete, format: Format) -> String {
+        let line = (!self.listed).then_some(key.first_line);
+        let problem = Problem { line, outcome: "incomplete", message: key.message };
+        let said = problem.text(format);
+        self.incomplete += 1;
+        self.problems.push(problem);
+        said
+    }
+
     /// The counts of writes, as a line of JSON.
     pub(super) fn writes_json(&self) -> String {
         // The only import whose lines the command generates is that of a backup.
         let Some(imported) = self.imported.filter(|_| self.listed) else {
             return render::json_line(self);
         };
-        let problems = self.problems.iter().take(REPORTED_MAX);
+        let (of_lines, of_keys) =
+            self.problems.split_at(self.problems.len() - self.incomplete as usize);
+        let problems = of_lines.iter().take(REPORTED_MAX).chain(of_keys);
         render::json_line(&BackupImportJson {
             imported,
             failed: self.failed_values,
@@ -194,6 +230,7 @@ impl Summary {
             written: self.written.unwrap_or(0),
             unchanged: self.unchanged.unwrap_or(0),
             skipped: self.skipped,
+            incomplete: self.incomplete,
             interrupted: self.interrupted,
             seconds: self.seconds,
         })
@@ -208,6 +245,10 @@ impl Summary {
             (self.without_value, "without a value"),
             (self.unchanged.unwrap_or(0), "unchanged"),
             (self.skipped, "skipped"),
+            (
+                self.incomplete,
+                if self.incomplete == 1 { "key incomplete" } else { "keys incomplete" },
+            ),
             (self.expired, "expired"),
             (self.expired_siblings, "expired among the siblings of other lines"),
         ];
@@ -372,10 +413,8 @@ impl Summary {
             if last { "further lines like these are only counted".to_owned() } else { message };
         let problem = Problem { line: (!self.listed).then_some(line), outcome, message };
         let said = match format {
-            Format::Json => render::json_line(&problem),
             Format::Table if last => format!("{}\n", problem.message),
-            Format::Table if self.listed => format!("{outcome}: {}\n", problem.message),
-            Format::Table => format!("line {line}: {outcome}: {}\n", problem.message),
+            Format::Table | Format::Json => problem.text(format),
         };
         self.problems.extend(Some(problem).filter(|_| told <= REPORTED_MAX));
         Some(said)

@@ -13,9 +13,9 @@ use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{Consistency, FailureReason, HistoryError, Level, Request, Response};
 
 use super::backpressure::Permit;
-use super::begun::Begun;
 use super::exported::Exported;
 use super::key_locks::KeyGuard;
+use super::multiline::MultilineKeys;
 use super::read_only::{ReadOnly, Refusals};
 use super::shortfalls::Shortfalls;
 use super::ttls::{Counter, Ttls};
@@ -25,7 +25,8 @@ use crate::cli::error::CliError;
 use crate::cli::input::{Entry, RecordError};
 use crate::cli::requests::past::{history_error, past_error};
 use crate::cli::requests::reads::read_omitted;
-use crate::cli::requests::retries::{ATTEMPTS, backoff};
+use crate::cli::requests::retries::{ATTEMPTS, backoff, lacks_quorum};
+use crate::cli::typed::import::KeyOrigin;
 
 /// The longest pause before a line that a full disk refused is sent again.
 const BACKOFF_MAX: Duration = Duration::from_millis(800);
@@ -47,6 +48,8 @@ pub(super) struct Line {
 pub(super) enum WorkerEvent {
     /// The note about the first refusal by a read-only node.
     ReadOnly(String),
+    /// The problem of a line that has stopped a load, because its key has no quorum.
+    NoQuorum(String),
     Ended(LineResult),
 }
 
@@ -100,7 +103,7 @@ pub(super) struct Worker {
     pub ttls: Arc<Ttls>,
     pub values: Arc<ImportCounts>,
     pub shortfalls: Arc<Shortfalls>,
-    pub begun: Arc<Begun>,
+    pub multiline: Arc<MultilineKeys>,
 }
 
 /// The outcomes of an import, counted by values and not by lines.
@@ -116,11 +119,18 @@ pub(super) struct ImportCounts {
     pub leases: Counter,
 }
 
-/// How one line is imported.
+/// How all lines are imported.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ImportTerms {
+pub(super) struct ImportOptions {
     pub chosen: Consistency,
     pub skip_existing: bool,
+}
+
+/// How one line is imported.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ImportTerms<'a> {
+    pub chosen: Consistency,
+    pub origin: &'a KeyOrigin,
     /// Whether the line is written although its key has another type, because that type is from
     /// the same export.
     pub beside: bool,
@@ -151,10 +161,14 @@ pub(super) enum BulkAction {
     Delete {
         chosen: Consistency,
     },
-    Import {
-        chosen: Consistency,
-        skip_existing: bool,
-    },
+    Import(ImportOptions),
+}
+
+impl BulkAction {
+    /// Whether the lines change their keys.
+    pub(super) fn writes(self) -> bool {
+        matches!(self, BulkAction::Put { .. } | BulkAction::Delete { .. } | BulkAction::Import(_))
+    }
 }
 
 impl Worker {
@@ -163,17 +177,12 @@ impl Worker {
         while let Ok(Line { number, position, entry, key_guard, mut permit }) = lines.recv().await {
             let outcome = match entry {
                 _ if self.is_stopped() => LineOutcome::NotSent,
-                Ok(entry) => self.line(entry, &done).await,
+                Ok(entry) => self.line(number, entry, &done).await,
                 Err(invalid) => LineOutcome::Failed(invalid.what()),
             };
             drop(key_guard);
             match &outcome {
-                LineOutcome::Unreachable(_) | LineOutcome::ReadOnly(_) => {
-                    self.stop.store(true, Ordering::Relaxed);
-                    // The reader may be blocked on its input, and so never close the channel. Lines
-                    // that are already queued are still received, and reported as not sent.
-                    self.input.close();
-                }
+                LineOutcome::Unreachable(_) | LineOutcome::ReadOnly(_) => self.stop_all(),
                 LineOutcome::Read(read) => {
                     permit.grow(read.1.values.iter().map(|(_, value)| value.bytes.len()).sum());
                 }
@@ -199,14 +208,22 @@ impl Worker {
         self.stop.load(Ordering::Relaxed)
     }
 
-    async fn line(&self, mut entry: Entry, done: &Sender<WorkerEvent>) -> LineOutcome {
+    /// Ends the command after the lines in flight.
+    fn stop_all(&self) {
+        self.stop.store(true, Ordering::Relaxed);
+        // The reader may be blocked on its input, and so never close the channel. Lines that are
+        // already queued are still received, and reported as not sent.
+        self.input.close();
+    }
+
+    async fn line(&self, number: u64, mut entry: Entry, done: &Sender<WorkerEvent>) -> LineOutcome {
         let bucket = self.bucket_of(&entry);
         let key =
             match Key::new(bucket.unwrap_or(ringdove_protocol::key::DEFAULT_BUCKET), &entry.key) {
                 Ok(key) => key,
                 Err(why) => return LineOutcome::Failed(why.to_string()),
             };
-        if matches!(self.request, BulkAction::Import { .. } | BulkAction::Put { .. }) {
+        if matches!(self.request, BulkAction::Import(_) | BulkAction::Put { .. }) {
             let leases = entry.remove_leases();
             self.values.leases.add(leases);
             if leases > 0 && entry.values.is_empty() {
@@ -223,19 +240,7 @@ impl Worker {
                 let delete = self.client.delete(&key).consistency(chosen);
                 self.send(&key, Request::Put(delete.into_write()), done).await
             }
-            BulkAction::Import { chosen, skip_existing } => {
-                let is_mixed = entry.types.is_mixed();
-                let beside = is_mixed && self.begun.is_imported(&key);
-                let terms = ImportTerms { chosen, skip_existing, beside };
-                let outcome = match &entry.typed {
-                    Some(line) => self.import_typed(&key, line, terms, done).await,
-                    None => self.import(&key, entry, terms, done).await,
-                };
-                if is_mixed && matches!(outcome, LineOutcome::Written | LineOutcome::Unchanged) {
-                    self.begun.add_imported(&key);
-                }
-                outcome
-            }
+            BulkAction::Import(options) => self.import(&key, (number, entry), options, done).await,
             BulkAction::Put { chosen, blind, ttl } => {
                 self.put(&key, entry, chosen, blind, ttl, done).await
             }
@@ -395,6 +400,12 @@ impl Worker {
                     return Err(LineOutcome::Unreachable(past_error(key.bucket(), error)));
                 }
                 Err(error) => {
+                    // Each further line would take as long to fail.
+                    if self.request.writes() && lacks_quorum(&error) && !self.is_stopped() {
+                        self.stop_all();
+                        // Sending fails only if the command has ended.
+                        let _ = done.send(WorkerEvent::NoQuorum(error.problem())).await;
+                    }
                     // The refusal of a retry says nothing about the attempts before it.
                     if let Some(why) = unknown {
                         return Err(LineOutcome::Unknown(why));

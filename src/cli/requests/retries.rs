@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ringdove_client::RequestError;
 use ringdove_io::rt;
+use ringdove_protocol::wire::FailureCode;
 
 /// The usual number of attempts at a request.
 pub(in crate::cli) const ATTEMPTS: u32 = 6;
@@ -34,6 +35,11 @@ pub(in crate::cli) async fn retried<T, F: Future<Output = Result<T, RequestError
 /// Whether to retry a request that is idempotent, and so may be repeated after any unknown outcome.
 pub(in crate::cli) fn retryable_if_idempotent(error: &RequestError) -> bool {
     error.retryable() || error.may_have_applied()
+}
+
+/// Whether a request was refused because too few replicas are reachable.
+pub(in crate::cli) fn lacks_quorum(error: &RequestError) -> bool {
+    matches!(error, RequestError::Refused(reason) if reason.code() == FailureCode::LevelNotMet)
 }
 
 #[test]

@@ -3,6 +3,8 @@
 //! Invariant: an import replaces nothing, and repeating it changes nothing. A counter is therefore
 //! set and not added, and only the members that the key lacks are written.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 use ringdove_client::{RequestError, Terms};
 use ringdove_core::storage::TypedValue;
@@ -21,6 +23,10 @@ use crate::cli::connection::Client;
 use crate::cli::error::type_names::{actual_type, value_noun};
 use crate::cli::words::count;
 
+/// The words for [`Outcome::MayExist`].
+pub(crate) const MAY_EXIST: &str = "too few replicas have answered to tell whether the key exists, so \
+    --skip-existing leaves it alone; repeat the import when more are reachable";
+
 /// What an import did with a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -28,18 +34,67 @@ pub(crate) enum Outcome {
     Written,
     /// The key had all of it already.
     Unchanged,
-    /// The key has other contents, and was left alone on request.
+    /// The key existed with other contents, and was left alone on request.
     Skipped,
+    /// The key was left alone on request, because too few replicas could tell whether it exists.
+    MayExist,
     /// It had expired.
     Expired,
     /// Some of it could be written only by replacing what the key has. The text says what.
     Contradicted(String),
 }
 
+/// How much of an imported value the key has afterwards.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Presence {
+    /// The key holds something else.
+    Absent,
+    /// The key is such a collection, and lacks some of the members.
+    Partial,
+    /// The key has all the members, though perhaps with other contents.
+    Whole,
+}
+
+/// Decides whether the import of a key may write to it. It is shared by all attempts, because a later
+/// one finds what an earlier one has written.
+#[derive(Debug, Default)]
+pub(crate) struct KeyOrigin {
+    skip_existing: bool,
+    is_new: AtomicBool,
+}
+
+impl KeyOrigin {
+    /// `is_new` says whether an earlier line of this import has found the key missing.
+    pub(crate) fn new(skip_existing: bool, is_new: bool) -> Self {
+        KeyOrigin { skip_existing, is_new: is_new.into() }
+    }
+
+    /// Whether this import has found the key missing, and so creates it.
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new.load(Ordering::Relaxed)
+    }
+
+    /// Whether the key must be left alone.
+    pub(crate) fn is_kept(&self) -> bool {
+        self.skip_existing && !self.is_new()
+    }
+
+    /// Records that a read has not found the key, and returns whether it may be written. A short read
+    /// may have missed a key that must be left alone.
+    pub(crate) fn note_missing(&self, is_short: bool) -> bool {
+        if is_short && self.is_kept() {
+            return false;
+        }
+        self.is_new.store(true, Ordering::Relaxed);
+        true
+    }
+}
+
 /// The outcome of an import, and what else it saw.
 #[derive(Debug)]
 pub(crate) struct Report {
     pub outcome: Outcome,
+    pub presence: Presence,
     /// Whether the key exists with another deadline, which stays.
     pub has_other_deadline: bool,
     /// Whether any request fell short of its level.
@@ -52,10 +107,7 @@ pub(crate) struct Import<'a> {
     pub key: &'a Key,
     pub value: &'a TypedValue,
     pub chosen: Consistency,
-    /// Whether a key with other contents is left alone.
-    pub skip_existing: bool,
-    /// How many members of the key came from earlier parts of the same collection.
-    pub earlier: u64,
+    pub origin: &'a KeyOrigin,
     /// Whether a collection is written although the key has other types.
     pub beside: bool,
 }
@@ -63,8 +115,12 @@ pub(crate) struct Import<'a> {
 impl Import<'_> {
     /// Writes what the key lacks.
     pub(crate) async fn run(&self) -> Result<Report, RequestError> {
-        let mut report =
-            Report { outcome: Outcome::Expired, has_other_deadline: false, is_short: false };
+        let mut report = Report {
+            outcome: Outcome::Expired,
+            presence: Presence::Absent,
+            has_other_deadline: false,
+            is_short: false,
+        };
         if self.value.expires_at.is_some_and(|at| expiry::Expiry::At(at).has_passed()) {
             return Ok(report);
         }
@@ -78,12 +134,15 @@ impl Import<'_> {
         report.outcome = match written {
             Ok(outcome) => outcome,
             Err(error) if !has_other_type(&error) => return Err(error),
-            Err(_) if self.skip_existing => Outcome::Skipped,
+            Err(_) if self.origin.is_kept() => Outcome::Skipped,
             Err(_) => {
                 let ours = value_noun(self.value);
                 Outcome::Contradicted(format!("it is not a {ours} in the cluster"))
             }
         };
+        if matches!(report.outcome, Outcome::Written | Outcome::Unchanged) {
+            report.presence = Presence::Whole;
+        }
         Ok(report)
     }
 
@@ -99,24 +158,22 @@ impl Import<'_> {
             else {
                 return Err(unfitting());
             };
+            if about.is_none() && !self.origin.note_missing(report.is_short) {
+                return Ok(Outcome::MayExist);
+            }
             let differs = members.iter().zip(part).any(|(there, ours)| there.1 != ours.1);
+            report.presence = if differs { Presence::Absent } else { Presence::Partial };
+            if self.origin.is_kept() && (differs || members.len() < part.len()) {
+                return Ok(Outcome::Skipped);
+            }
             if differs || about.map_or(0, |it| it.members) < start as u64 {
                 let why = if differs { "has other elements" } else { "lacks the earlier elements" };
-                let contradicted = Outcome::Contradicted(format!("it {why} in the cluster"));
-                return Ok(if self.skip_existing { Outcome::Skipped } else { contradicted });
+                return Ok(Outcome::Contradicted(format!("it {why} in the cluster")));
             }
             report.has_other_deadline |=
                 about.is_some_and(|it| !is_same_deadline(self.value.expires_at, it.expires_at));
             let missing = part.iter().skip(members.len()).map(|(_, it)| it.clone().into_bytes());
             let elements = Vec::from_iter(missing);
-            // A list that is shorter than the export has more likely been popped than left incomplete.
-            if self.skip_existing
-                && about.is_some()
-                && outcome != Outcome::Written
-                && !elements.is_empty()
-            {
-                return Ok(Outcome::Skipped);
-            }
             if !elements.is_empty() {
                 let push = ListCommand::Push { end: End::Right, elements, creates: true };
                 let deadline = self.value.expires_at.filter(|_| about.is_none());
@@ -135,17 +192,25 @@ impl Import<'_> {
             return Err(unfitting());
         };
         let Some(about) = about else {
+            if !self.origin.note_missing(report.is_short) {
+                return Ok(Outcome::MayExist);
+            }
             self.create(false, report).await?;
             return Ok(Outcome::Written);
         };
-        let Some(members) = self.count(&about, report).await? else {
+        if self.lacks_type(&about, report).await? {
+            if self.origin.is_kept() {
+                return Ok(Outcome::Skipped);
+            }
             return self.add_type(&about, report).await.map(|()| Outcome::Written);
-        };
+        }
         let (missing, differing) = self.compare(report).await?;
-        let equal = self.value.members.len() - missing.len() - differing;
-        let has_others = !self.value.is_counter() && members > self.earlier + equal as u64;
         let is_complete = missing.is_empty() && differing == 0;
-        if self.skip_existing && !is_complete && (has_others || differing > 0) {
+        report.presence = Presence::Whole;
+        if self.origin.is_kept() && !is_complete {
+            if !missing.is_empty() {
+                report.presence = Presence::Partial;
+            }
             return Ok(Outcome::Skipped);
         }
         report.has_other_deadline = !is_same_deadline(self.value.expires_at, about.expires_at);
@@ -168,21 +233,19 @@ impl Import<'_> {
         })
     }
 
-    /// The number of the key's members that are of our type. `None` if it has only other types, and
-    /// ours may be written beside them.
-    async fn count(
+    /// Whether the key has only other types, and ours may be written beside them.
+    async fn lacks_type(
         &self,
         about: &Description,
         report: &mut Report,
-    ) -> Result<Option<u64>, RequestError> {
+    ) -> Result<bool, RequestError> {
         let data_type = self.value.data_type;
         if about.data_type == data_type || self.value.is_counter() {
-            return Ok(Some(about.members));
+            return Ok(false);
         }
         match self.send([Command::Count { data_type }], report).await {
-            Ok([CommandResult::Count(members)]) => Ok(Some(members)),
-            Ok(_) => Err(unfitting()),
-            Err(error) if self.beside && actual_type(&error).is_some() => Ok(None),
+            Ok(_) => Ok(false),
+            Err(error) if self.beside && actual_type(&error).is_some() => Ok(true),
             Err(error) => Err(error),
         }
     }

@@ -28,7 +28,7 @@ use crate::cli::render::{JsonBytes, get_form, json_line, score_json};
 use crate::cli::words;
 
 /// The most members of a part, and the most bytes of one with several members.
-const PART_MEMBERS_MAX: usize = 1000;
+pub(crate) const PART_MEMBERS_MAX: usize = 1000;
 const PART_BYTES_MAX: usize = 1 << 20;
 
 /// The fields that name a key.

@@ -182,7 +182,9 @@ fn a_key_with_several_types_is_listed_and_copied_with_all_of_them() {
     let peer = Peer::start(data.as_ref());
     let lines = Vec::from_iter(mixed_lines().iter().map(|line| format!("{line}\n")));
     // An interrupted import is completed, and a repeated one changes nothing.
-    for (lines, flags) in [(&lines[..4], &[][..]), (&lines, &["--skip-existing"]), (&lines, &[])] {
+    let (code, told) = import(&peer, &lines[..4].concat(), &[]);
+    assert_eq!((code, &told["incomplete"]), (1, &1.into()), "{told}");
+    for flags in [&[][..], &["--skip-existing"], &[]] {
         let (code, told) = import(&peer, &lines.concat(), flags);
         assert_eq!((code, &told["imported"]), (0, &lines.len().into()), "{told}");
     }
@@ -220,21 +222,17 @@ fn a_key_with_several_types_is_not_added_to_other_contents() {
 }
 
 #[test]
-fn skip_existing_completes_a_collection_of_several_lines_or_leaves_it_alone() {
+fn skip_existing_adds_no_type_to_a_key() {
     let dir = directory();
     let peer = Peer::start(dir.path());
-    let lines = |key: &str, members: &[&str]| {
-        let line = |member| json!({"key": key, "data_type": "set", "members": [{"member": member}], "parts": 3});
-        String::from_iter(members.iter().map(|member| format!("{}\n", line(member))))
-    };
-    assert_eq!(import(&peer, &lines("interrupted", &["a"]), &[]).0, 0);
-    ok(&peer, "set add changed a x");
-    for (key, members) in
-        [("new", "a\nb\nc\n"), ("interrupted", "a\nb\nc\n"), ("changed", "a\nx\n")]
-    {
-        assert_eq!(import(&peer, &lines(key, &["a", "b", "c"]), &["--skip-existing"]).0, 0);
-        assert_eq!(ok(&peer, &format!("set list {key}")), members, "{key}");
-    }
+    let lines = String::from_iter(mixed_lines().iter().map(|line| format!("{line}\n")));
+    ok(&peer, "map set collections f v");
+    ok(&peer, "map set hidden f v");
+    let before = exported(&peer);
+    let (code, told) = import(&peer, &lines, &["--skip-existing"]);
+    assert_eq!((code, &told["written"], &told["incomplete"]), (1, &2.into(), &2.into()), "{told}");
+    ok(&peer, "delete counted");
+    assert_eq!(exported(&peer), before);
 }
 
 #[test]

@@ -40,8 +40,8 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::json_line;
 use crate::cli::requests::leases;
-use crate::cli::requests::retries::{ATTEMPTS, retried};
-use crate::cli::typed::import::{Import, Outcome};
+use crate::cli::requests::retries::{ATTEMPTS, lacks_quorum, retried};
+use crate::cli::typed::import::{Import, KeyOrigin, Outcome};
 use crate::cli::words::{count, grouped};
 use crate::server::{has_damaged_notes, is_backup, ran_alone, synced_batches};
 
@@ -74,6 +74,9 @@ struct Summary {
     /// Values that were left out because they are leases.
     #[serde(skip)]
     leases: u64,
+    /// Whether the import has stopped because a key had no quorum.
+    #[serde(skip)]
+    has_stopped: bool,
     /// The reasons for the first failures.
     problems: Vec<String>,
 }
@@ -129,6 +132,7 @@ pub(crate) async fn import(
         summary.failed += part.failed;
         summary.expired += part.expired;
         summary.leases += part.leases;
+        summary.has_stopped |= part.has_stopped;
         summary.problems.extend(part.problems);
     }
     reader.await?;
@@ -153,9 +157,13 @@ pub(crate) async fn import(
     if summary.failed == 0 {
         return Ok(Exit::Ok);
     }
+    let what = match summary.has_stopped {
+        true => "the import stopped because too few replicas are reachable".to_owned(),
+        false => format!("{} not imported", count(summary.failed, "value was", "values were")),
+    };
     Err(CliError::new(
         Exit::Error,
-        format!("{} not imported", count(summary.failed, "value was", "values were")),
+        what,
         "the old directory is unchanged",
         "remove the causes above, and run the same command again: values that were imported are not doubled",
     ))
@@ -265,28 +273,36 @@ fn refused(dir: &Path, why: &(dyn std::error::Error + 'static)) -> CliError {
 /// Writes the values of one key after the other, until there are no more.
 async fn write(client: Client, values: Receiver<Vec<StoredValue>>, chosen: Consistency) -> Summary {
     let mut summary = Summary::default();
-    while let Ok(of_key) = values.recv().await {
+    while !summary.has_stopped
+        && let Ok(of_key) = values.recv().await
+    {
         let imported_before = summary.imported;
         for value in of_key {
             // A key may have several types, but none is added to what another source has written.
             let beside = summary.imported > imported_before;
             let written = match value {
-                Ok((key, Stored::Typed(value))) => {
-                    write_typed(&client, &key, &value, chosen, beside)
-                        .await
-                        .map_err(|why| format!("{key}: {why}"))
+                Ok((key, value)) => {
+                    let written = match value {
+                        Stored::Typed(value) => {
+                            write_typed(&client, &key, &value, chosen, beside).await
+                        }
+                        Stored::Plain(value) if StoredLease::is_in(&value) => Ok(Imported::Lease),
+                        Stored::Plain(value) => write_one(&client, &key, &value, chosen).await,
+                    };
+                    // Each further key would take as long to fail.
+                    if written.as_ref().is_err_and(lacks_quorum) {
+                        summary.has_stopped = true;
+                        values.close();
+                    }
+                    written.unwrap_or_else(|error| Imported::Failed(error.problem())).naming(&key)
                 }
-                Ok((_, Stored::Plain(value))) if StoredLease::is_in(&value) => Ok(Imported::Lease),
-                Ok((key, Stored::Plain(value))) => write_one(&client, &key, &value, chosen)
-                    .await
-                    .map_err(|error| format!("{key}: {}", error.problem())),
-                Err(why) => Err(why),
+                Err(why) => Imported::Failed(why),
             };
             match written {
-                Ok(Imported::Written) => summary.imported += 1,
-                Ok(Imported::Expired) => summary.expired += 1,
-                Ok(Imported::Lease) => summary.leases += 1,
-                Err(why) => {
+                Imported::Written => summary.imported += 1,
+                Imported::Expired => summary.expired += 1,
+                Imported::Lease => summary.leases += 1,
+                Imported::Failed(why) => {
                     summary.failed += 1;
                     if summary.problems.len() < NAMED_MAX {
                         summary.problems.push(why);
@@ -298,11 +314,21 @@ async fn write(client: Client, values: Receiver<Vec<StoredValue>>, chosen: Consi
     summary
 }
 
-/// The outcome of a value that did not fail.
+/// The outcome of a value.
 enum Imported {
     Written,
     Expired,
     Lease,
+    Failed(String),
+}
+
+impl Imported {
+    fn naming(self, key: &Key) -> Self {
+        match self {
+            Imported::Failed(why) => Imported::Failed(format!("{key}: {why}")),
+            other => other,
+        }
+    }
 }
 
 async fn write_typed(
@@ -311,12 +337,11 @@ async fn write_typed(
     value: &TypedValue,
     chosen: Consistency,
     beside: bool,
-) -> Result<Imported, String> {
-    let import = Import { client, key, value, chosen, skip_existing: false, earlier: 0, beside };
-    let report = retried(ATTEMPTS, RequestError::retryable, || import.run()).await;
-    match report.map_err(|error| error.problem())?.outcome {
+) -> Result<Imported, RequestError> {
+    let import = Import { client, key, value, chosen, origin: &KeyOrigin::default(), beside };
+    match retried(ATTEMPTS, RequestError::retryable, || import.run()).await?.outcome {
         Outcome::Expired => Ok(Imported::Expired),
-        Outcome::Contradicted(why) => Err(why),
+        Outcome::Contradicted(why) => Ok(Imported::Failed(why)),
         _ => Ok(Imported::Written),
     }
 }

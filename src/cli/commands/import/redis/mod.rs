@@ -15,6 +15,7 @@ mod server_facts;
 mod source;
 mod target;
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use async_channel::{Receiver, Sender};
@@ -107,6 +108,12 @@ pub(super) async fn import_redis(
             Mode::DryRun | Mode::Verify => "not all keys were looked at; nothing was changed",
         }
         .to_owned();
+        if let Target::Copy { cluster, skip_existing } = &target {
+            let first = if *skip_existing { "delete it and " } else { "" };
+            error.state.extend(cluster.begun().iter().map(|key| {
+                format!("\n{key} may be incomplete; to complete it, {first}repeat the import")
+            }));
+        }
         error
     })
 }
@@ -140,7 +147,8 @@ async fn target_of(common: &Common, args: &ImportArgs) -> Result<Target, CliErro
     if args.dry_run {
         return Ok(Target::Measure);
     }
-    let cluster = Cluster { client: connect(common).await?, chosen: args.level.with(args.options) };
+    let client = connect(common).await?;
+    let cluster = Cluster { client, chosen: args.level.with(args.options), begun: Arc::default() };
     Ok(match args.verify {
         true => Target::Verify(cluster),
         false => Target::Copy { cluster, skip_existing: args.skip_existing },

@@ -3,10 +3,13 @@
 //! Invariant: every request has the same effect when it is repeated, and a collection has its deadline
 //! from its first members on.
 
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ringdove_client::{RequestError, Terms};
 use ringdove_core::resp::stored_bytes;
+use ringdove_protocol::key::Key;
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{
     Command, CommandResult, Conditions, Consistency, Description, End, Expiry, FailureReason,
@@ -17,6 +20,7 @@ use super::keys::{Header, Kind, Page, SourceKey};
 use crate::cli::args::expiry::{self, is_same_deadline};
 use crate::cli::connection::Client;
 use crate::cli::requests::retries::{retried, retryable_if_idempotent};
+use crate::cli::typed::import::MAY_EXIST;
 use crate::cli::typed::lines::parts;
 use crate::cli::typed::{run, unfitting};
 use crate::cli::words::time;
@@ -75,6 +79,8 @@ pub(super) enum Target {
 pub(super) struct Cluster {
     pub(super) client: Client,
     pub(super) chosen: Consistency,
+    /// The collections of several writes whose copy has begun, and has not ended.
+    pub(super) begun: Arc<Mutex<BTreeSet<Key>>>,
 }
 
 /// Goes through the pages of a key, and counts what it has passed.
@@ -142,12 +148,18 @@ fn kind_of(about: &Description) -> Kind {
     if about.is_list { Kind::List } else { Kind::Typed(about.data_type) }
 }
 
+fn takes_several_writes(SourceKey { first, .. }: &SourceKey) -> bool {
+    !first.is_last || parts(&first.members).count() > 1
+}
+
 /// The outcome for a key that the cluster keeps. One that takes several writes and has too few
 /// members is named, because an interrupted import may have left it.
 fn kept(source: &SourceKey, about: &Description) -> Outcome {
-    let SourceKey { header, first, .. } = source;
-    let takes_several_writes = !first.is_last || parts(&first.members).count() > 1;
-    if !takes_several_writes || kind_of(about) != header.kind || about.members >= header.size {
+    let header = &source.header;
+    if !takes_several_writes(source)
+        || kind_of(about) != header.kind
+        || about.members >= header.size
+    {
         return Outcome::Skipped;
     }
     let sizes = both("the number of its members", header.size, about.members);
@@ -161,21 +173,36 @@ fn differs<T>(how: String) -> Result<T, Stop> {
 }
 
 impl Cluster {
+    /// The collections of which the cluster may have only a part.
+    pub(super) fn begun(&self) -> MutexGuard<'_, BTreeSet<Key>> {
+        self.begun.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     async fn send<const N: usize>(
         &self,
         header: &Header,
         commands: [Command; N],
     ) -> Result<[CommandResult; N], RequestError> {
+        Ok(self.exchange(header, commands).await?.0)
+    }
+
+    /// Also returns whether the answer is short.
+    async fn exchange<const N: usize>(
+        &self,
+        header: &Header,
+        commands: [Command; N],
+    ) -> Result<([CommandResult; N], bool), RequestError> {
         // A key keeps its deadline, also if it has none.
         let terms =
             Terms { write: self.chosen, no_default_ttl: true, timeout: Some(TIMEOUT), read: None };
         let attempt = || run(&self.client, &header.key, commands.clone(), terms);
-        Ok(retried(ATTEMPTS_MAX, retryable_if_idempotent, attempt).await?.0)
+        retried(ATTEMPTS_MAX, retryable_if_idempotent, attempt).await
     }
 
-    async fn describe(&self, header: &Header) -> Result<Option<Description>, RequestError> {
-        match self.send(header, [Command::Describe]).await? {
-            [CommandResult::Description(about)] => Ok(about),
+    /// Also returns whether the answer is short.
+    async fn describe(&self, header: &Header) -> Result<(Option<Description>, bool), RequestError> {
+        match self.exchange(header, [Command::Describe]).await? {
+            ([CommandResult::Description(about)], is_short) => Ok((about, is_short)),
             _ => Err(unfitting()),
         }
     }
@@ -187,8 +214,15 @@ impl Cluster {
         pages: &mut Pages,
         skip_existing: bool,
     ) -> Result<(), Stop> {
-        if skip_existing && let Some(about) = self.describe(header).await? {
-            return Err(Stop::Key(kept(&pages.source, &about)));
+        if skip_existing {
+            match self.describe(header).await? {
+                (Some(about), _) => return Err(Stop::Key(kept(&pages.source, &about))),
+                (None, true) => return Err(Stop::Key(Outcome::Unfit(MAY_EXIST.to_owned()))),
+                (None, false) => {}
+            }
+        }
+        if takes_several_writes(&pages.source) {
+            self.begun().insert(header.key.clone());
         }
         let is_string = header.kind == Kind::Typed(DataType::String);
         if !is_string {
@@ -201,6 +235,9 @@ impl Cluster {
             if let Err(Stop::Key(Outcome::Unfit(why))) = &mut written {
                 why.push_str("; its copy had begun, so the cluster's key of that name is deleted");
             }
+        }
+        if !matches!(written, Err(Stop::Cluster(_))) {
+            self.begun().remove(&header.key);
         }
         written
     }
@@ -247,7 +284,7 @@ impl Cluster {
     }
 
     async fn verify(&self, header: &Header, pages: &mut Pages) -> Result<(), Stop> {
-        let Some(about) = self.describe(header).await? else {
+        let (Some(about), _) = self.describe(header).await? else {
             return differs("only the source has it".to_owned());
         };
         let kind = kind_of(&about);
