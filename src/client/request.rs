@@ -165,7 +165,8 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
         self.basis(Basis::Context(context.into()))
     }
 
-    /// Replaces nothing: the value becomes a sibling of all existing values.
+    /// Replaces nothing: the value becomes a sibling of all existing values. A blind delete is
+    /// refused.
     pub fn blind(self) -> Self {
         self.basis(Basis::Blind)
     }

@@ -142,7 +142,7 @@ pub(crate) fn request(
     if misplaced {
         return Err(Problem::invalid(
             "this line lacks a field, or has one that its `op` does not take; it had no effect",
-            "a put needs `value`; `floor` is for get, `ttl` and `expires_at` for put, `context` and `blind` for put and delete",
+            "a put needs `value`; `floor` is for get, `blind`, `ttl` and `expires_at` for put, `context` for put and delete",
         ));
     }
     if line.ttl.is_some() && line.expires_at.is_some() {

@@ -42,7 +42,7 @@ use Over::{Nothing, Read, Seen};
 
 const Q: Level = Level::Quorum;
 
-const STORIES: [(&str, &[Does]); 7] = [
+const STORIES: [(&str, &[Does]); 8] = [
     (
         "a write replaces what can be seen",
         &[Put("a", Seen, Q, Ok(1)), Put("b", Seen, Q, Ok(1)), Get(&["b"])],
@@ -79,6 +79,10 @@ const STORIES: [(&str, &[Does]); 7] = [
             Delete(Seen, Ok(0)),
             Get(&[]),
         ],
+    ),
+    (
+        "a blind delete is refused, because it could delete nothing",
+        &[Put("a", Seen, Q, Ok(1)), Delete(Nothing, Err("refused")), Get(&["a"])],
     ),
     (
         "a level that cannot be met has no effect",

@@ -79,8 +79,8 @@ impl Driver {
                 self.step(Event::Client(origin, frame));
             }
             Ok(destination) => self.dispatch(origin, destination),
-            Err(error) => {
-                self.fail(origin, error.into());
+            Err(reason) => {
+                self.fail(origin, reason);
             }
         }
     }

@@ -376,8 +376,8 @@ impl Driver {
         self.sample(&message);
         match validate(request, message) {
             Ok(destination) => self.dispatch(origin, destination),
-            Err(error) => {
-                self.fail(origin, error.into());
+            Err(reason) => {
+                self.fail(origin, reason);
             }
         }
     }

@@ -3,11 +3,11 @@
 //! Invariant: no field that a client could get wrong is trusted. The slot and the ring token are
 //! computed from the key, and only a node may mark a request as forwarded.
 
-use ringdove_protocol::key::{Key, KeyError};
+use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Epoch, Token};
 use ringdove_protocol::wire::{
-    ActivityQuery, ClusterRequest, DeleteKeys, Frame, Get, Operation, Put, Question, Read, Request,
-    Write, legacy,
+    ActivityQuery, Basis, ClusterRequest, DeleteKeys, FailureReason, Frame, Get, Operation, Put,
+    Question, Read, Request, Write, legacy,
 };
 
 use super::gathers::{PageForm, Parts};
@@ -44,7 +44,7 @@ impl From<Question> for ControlRequest {
 
 /// Recomputes every field of a request that a client could get wrong, and finds its destination.
 /// `id` is the client's ID for the request.
-pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destination, KeyError> {
+pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destination, FailureReason> {
     // The HTTP and Redis fronts pass contexts on as they got them, without the decoder of frames.
     let mut request = legacy::upgrade(request);
     if let Some(hop) = request.hop_mut() {
@@ -56,6 +56,9 @@ pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destinati
         if waits { Destination::Wait(frame) } else { Destination::Key(frame) }
     };
     let question = match request {
+        Request::Put(Write { put: Put { value: None, basis: Basis::Blind, .. }, .. }) => {
+            return Err(FailureReason::BlindDelete);
+        }
         Request::Put(Write { put: Put { ref key, .. }, .. })
         | Request::Get(Read { get: Get { ref key, .. }, .. })
         | Request::Operation(Operation { ref key, .. }) => {

@@ -275,6 +275,33 @@ fn a_flush_that_is_cut_off_says_whether_it_has_deleted_anything() {
 }
 
 #[test]
+fn a_delete_of_many_keys_stops_after_a_page_when_its_client_has_gone() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    let keys = names("k", 0..2_100);
+    let del = format!("DEL {keys}");
+    // A page of a list has up to 1,000 keys, and one of `DEL` has 2,048.
+    for (commands, begins, left) in [
+        (&["FLUSHDB"][..], "-UNKNOWN the command stopped", 1_100..2_100),
+        (&["MULTI", "FLUSHDB", "EXEC"], "*1 -UNKNOWN the command stopped", 1_100..2_100),
+        (&[&del], "-UNKNOWN the command stopped", 52..53),
+    ] {
+        run(&mut redis, &format!("MSET {} 1", keys.replace(' ', " 1 ")));
+        let mut gone = Stepped::to(cluster.addrs[0]);
+        gone.hang_up();
+        let reply = gone.run(commands, |_, _| {});
+        assert!(reply.starts_with(begins), "{reply}");
+        let found = redis.ask(&format!("EXISTS {keys}"));
+        assert!(matches!(found, Reply::Number(count) if left.contains(&count)), "{found:?}");
+    }
+    // A client may close only its sending side, and wait for the reply.
+    let mut waiting = Stepped::to(cluster.addrs[0]);
+    waiting.hang_up();
+    assert_eq!(waiting.run(&["FLUSHDB"], |_, _| {}), "+OK");
+    assert_eq!(replies(&mut redis, "KEYS *"), "");
+}
+
+#[test]
 fn before_protocol_8_a_flush_deletes_all_that_was_there_and_nothing_that_it_has_not_read() {
     let cluster = Cluster::start(&[2, 1, 1]);
     let mut redis = Redis::to(cluster.addrs[1]);

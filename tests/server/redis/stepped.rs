@@ -72,6 +72,11 @@ impl Stepped {
         String::from_utf8_lossy(out.first()).trim_end().replace("\r\n", " ")
     }
 
+    /// Tells the session that its client has closed the connection.
+    pub fn hang_up(&mut self) {
+        self.session.note_hangup();
+    }
+
     /// Like [`Stepped::run`], but calls `event` only before the request with this number.
     pub fn interrupt(&mut self, commands: &[&str], at: usize, event: impl FnOnce()) -> String {
         let mut event = Some(event);

@@ -9,7 +9,7 @@ use ringdove_protocol::wire::{
 };
 
 use super::connection::status;
-use super::key::delete_keys;
+use super::key::{abandoned, delete_keys};
 use super::scan::{KEYS_PAGE, listed, listed_with_types, page, query};
 use crate::resp::parse::Arguments;
 use crate::resp::publishing::reads_all_buckets;
@@ -90,7 +90,8 @@ fn count_from(settings: &Settings, after: String, before: usize) -> StepResult {
     ))
 }
 
-/// `FLUSHDB [ASYNC | SYNC]`: deletes the keys of the connection's bucket, page by page.
+/// `FLUSHDB [ASYNC | SYNC]`: deletes the keys of the connection's bucket, page by page. It
+/// stops when the client has gone.
 pub fn flushdb(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     match &arguments[1..] {
         [] => {}
@@ -101,6 +102,7 @@ pub fn flushdb(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 }
 
 fn flush_from(settings: &Settings, after: String, has_deleted: bool) -> StepResult {
+    let is_first_page = after.is_empty();
     let query = KeyQuery { for_deletion: true, ..query(settings, b"*", after, KEYS_PAGE) };
     let has_types = settings.reads_at_coordinator();
     Ok(Step::Ask(
@@ -113,6 +115,9 @@ fn flush_from(settings: &Settings, after: String, has_deleted: bool) -> StepResu
                     }
                     other => other,
                 })?;
+            if settings.is_closing && !is_first_page {
+                return Ok(abandoned());
+            }
             let has_deleted = has_deleted || !keys.is_empty();
             let (plain, others) =
                 keys.into_iter().partition(|it| has_types && it.types == KeyTypes::PLAIN);

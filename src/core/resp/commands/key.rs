@@ -30,7 +30,24 @@ pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     // A key that is named twice is deleted once.
     names.sort_unstable();
     names.dedup();
-    in_pages(settings, &names, 1, |settings, page| delete_keys(settings, page))
+    let mut is_first_page = true;
+    in_pages(settings, &names, 1, move |settings, page| {
+        if !std::mem::take(&mut is_first_page) && settings.is_closing {
+            return Ok(abandoned());
+        }
+        delete_keys(settings, page)
+    })
+}
+
+/// Ends a delete of many keys whose client has gone, so that it removes nothing that others write long
+/// afterwards. A client that has closed only its sending side looks the same. So the first page is
+/// always deleted, and the reply says what has happened.
+pub(super) fn abandoned() -> Step {
+    Step::Close(Reply::Error(
+        "UNKNOWN the command stopped because the client closed its side of the connection, so some keys \
+         may remain; repeat it, and keep the connection open until the reply"
+            .to_owned(),
+    ))
 }
 
 /// The plan of [`del`].

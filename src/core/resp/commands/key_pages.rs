@@ -12,13 +12,15 @@ use crate::resp::step::{Settings, Step, StepResult, and_then};
 const PAGE_KEYS: usize = 2_048;
 
 /// Runs a command for some of its arguments.
-type Handler = fn(&mut Settings, &[Bytes]) -> StepResult;
+pub trait Handler: FnMut(&mut Settings, &[Bytes]) -> StepResult + Send + 'static {}
+
+impl<F: FnMut(&mut Settings, &[Bytes]) -> StepResult + Send + 'static> Handler for F {}
 
 /// A command between two pages.
-struct KeyPages {
+struct KeyPages<H> {
     rest: std::vec::IntoIter<Bytes>,
     arguments_per_page: usize,
-    handler: Handler,
+    handler: H,
 }
 
 /// Runs `handler` for each page of `arguments`, of which every key has `per_key`. Replies that are
@@ -27,7 +29,7 @@ pub fn in_pages(
     settings: &mut Settings,
     arguments: &[Bytes],
     per_key: usize,
-    handler: Handler,
+    mut handler: impl Handler,
 ) -> StepResult {
     let arguments_per_page = PAGE_KEYS * per_key;
     if arguments.len() <= arguments_per_page {
@@ -38,7 +40,7 @@ pub fn in_pages(
     KeyPages { rest, arguments_per_page, handler }.advance(Reply::Null, settings)
 }
 
-impl KeyPages {
+impl<H: Handler> KeyPages<H> {
     fn advance(mut self, so_far: Reply, settings: &mut Settings) -> StepResult {
         let page = Vec::from_iter(self.rest.by_ref().take(self.arguments_per_page));
         if page.is_empty() {

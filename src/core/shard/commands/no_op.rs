@@ -8,14 +8,14 @@
 //!
 //! Invariant: unless it is available, such a write succeeds only if its read level of replicas has
 //! answered, and its write level of replicas has what it found. No fallback counts, because a hint
-//! carries only what was written.
+//! carries only what was written. An available one needs one replica that is not catching up.
 
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{Command, CommandResult, Commands, FailureReason, Level, literal};
 
 use super::Coordinator;
 use super::group::{Group, Job};
-use crate::shard::in_flight::typed::{Agreement, timeout_ms};
+use crate::shard::in_flight::typed::{Agreement, Survey, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::quorum::zones::replicas_needed;
 use crate::shard::replies::ReplyTo;
@@ -52,6 +52,16 @@ pub(in crate::shard) fn found_part_done(commands: &Commands, results: &[CommandR
         }
         _ => false,
     })
+}
+
+/// Fails if no replica that counts has answered the survey. A copy that is catching up may just not have
+/// received yet what the write was meant to change.
+fn check_knows(group: &Group) -> Result<(), FailureReason> {
+    let Survey { answered, needed, .. } = group.survey;
+    if answered > 0 || !holds(Rule::AbsenceIsKnown) {
+        return Ok(());
+    }
+    Err(literal::TooFewAnswers { answered: 0, needed: needed.into(), catching_up: 1 }.build())
 }
 
 impl Job {
@@ -92,7 +102,7 @@ impl Coordinator<'_> {
         if !group.finished.iter().any(Job::found_work_done) {
             return None;
         }
-        let planned = self.check_survey(group).and_then(|()| {
+        let planned = self.check_survey(group).and_then(|()| check_knows(group)).and_then(|()| {
             if have_agreed || !holds(Rule::ConfirmNoOp) {
                 return Ok(None);
             }

@@ -51,8 +51,8 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Epoch, MemberNumber, Slot, Token};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
-    Basis, Level, Options, Outcome, Put, PutReply, Response, StoreReason, Write, WriteBatch,
-    literal,
+    Basis, FailureReason, Level, Options, Outcome, Put, PutReply, Response, StoreReason, Write,
+    WriteBatch, literal,
 };
 
 use super::core::Core;
@@ -70,7 +70,7 @@ use super::replies::ReplyTo;
 use context::context_after;
 use dedup_cache::DedupCache;
 pub(super) use plan::unmet_with_read;
-use plan::{Plan, delete_needs_replicas, plan_put};
+use plan::{Plan, delete_finds_no_value, delete_needs_replicas, plan_put};
 use reconfiguration::retry_replicas;
 use resend::resend_to_late;
 use retries::RetryLookup;
@@ -216,11 +216,18 @@ impl Puts {
         mut write: Write,
         earlier: Option<Delta<Value>>,
     ) {
-        let needs_replicas = delete_needs_replicas(core, hints, &write);
+        let finds_no_value = delete_finds_no_value(core, hints, &write.put);
+        let needs_replicas = finds_no_value || delete_needs_replicas(core, &write);
         let put = &write.put;
         let token = Token::of(&put.key);
         let slot = token.slot();
         let replica = core.view.as_ref().is_some_and(|view| view.is_replica(slot));
+        if finds_no_value && !replica {
+            return core.refuse(reply_to, token, FailureReason::NoValueToDelete);
+        }
+        // Below its level such a delete would report success, and leave the value on the replicas that
+        // it has not reached.
+        write.options.available &= !finds_no_value;
         let taken = |delta: &Delta<Value>| {
             if replica {
                 !core.is_fenced(slot, &put.key, delta, StoreReason::Write)
@@ -245,6 +252,9 @@ impl Puts {
             Ok(plan) => {
                 let plan = Plan { fell_short: plan.fell_short || goes_on_alone, ..plan };
                 self.execute(core, hints, reply_to, write, plan);
+            }
+            Err(FailureReason::TooFewReplicasForWrite { .. }) if finds_no_value => {
+                core.refuse(reply_to, token, FailureReason::NoValueToDelete)
             }
             Err(failure) if needs_replicas => {
                 core.refuse(reply_to, token, failure.without_fallbacks())

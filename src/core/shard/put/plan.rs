@@ -80,27 +80,40 @@ pub(super) fn plan_put(
     Ok(Plan { token, needed, seen, earlier, fell_short, batch: None })
 }
 
-/// Whether a sloppy write is a delete without a context for which no fallback may count. Only a replica
-/// can name the values that it has missed. So fallbacks are its last resort: if too few replicas have
-/// been up for a while, and this node has a value to remove.
-pub(super) fn delete_needs_replicas(core: &Core, hints: &Hints, write: &Write) -> bool {
-    let Write { put, options, .. } = write;
-    if put.value.is_some()
-        || put.basis != Basis::Overwrite
-        || put.strict
-        || !holds(Rule::NoBlindRemoval)
-    {
+/// Whether a write is a delete without a context, which removes the values that it finds.
+fn deletes_what_it_finds(put: &Put) -> bool {
+    put.value.is_none() && put.basis == Basis::Overwrite && holds(Rule::NoBlindRemoval)
+}
+
+/// Whether a write is a delete without a context for which this node has no value, in its replica or
+/// in its hints. It can remove only what other replicas report.
+pub(super) fn delete_finds_no_value(core: &Core, hints: &Hints, put: &Put) -> bool {
+    if !deletes_what_it_finds(put) {
         return false;
     }
     let view = core.view.as_ref().expect("admitted only with a ring");
     let slot = Token::of(&put.key).slot();
-    if !view.is_replica(slot) {
-        return core.is_reconnecting() || hints.joined(core, &put.key).values.is_empty();
+    if view.is_replica(slot) {
+        core.local_entry(slot, &put.key).values().is_empty()
+    } else {
+        hints.joined(core, &put.key).values.is_empty()
     }
+}
+
+/// Whether a sloppy write is a delete without a context for which no fallback may count, although this
+/// node has a value to remove. Only a replica can name the values that it has missed. So fallbacks are
+/// its last resort, if too few replicas have been up for a while.
+pub(super) fn delete_needs_replicas(core: &Core, write: &Write) -> bool {
+    let Write { put, options, .. } = write;
+    if !deletes_what_it_finds(put) || put.strict {
+        return false;
+    }
+    let view = core.view.as_ref().expect("admitted only with a ring");
+    let slot = Token::of(&put.key).slot();
     let up = replicas_in_scope(view, slot, *options).filter(|it| view.is_up(*it)).count();
-    replicas_needed(view, slot, put.level, *options).is_ok_and(|needed| up >= needed)
-        || core.is_reconnecting()
-        || core.local_entry(slot, &put.key).values().is_empty()
+    core.is_reconnecting()
+        || view.is_replica(slot)
+            && replicas_needed(view, slot, put.level, *options).is_ok_and(|needed| up >= needed)
 }
 
 /// The levels that a write cannot meet if the read that it begins with has failed.

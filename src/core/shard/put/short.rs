@@ -6,6 +6,7 @@
 //! Invariants:
 //!
 //! - A short write is on at least one synced disk. If it is strict, that is the disk of a replica.
+//! - A delete without a context is never short if its coordinator has no value to remove.
 //! - A write stays short once one of its steps was: the read of a renewal, or the first round of an
 //!   overwrite. Such a step may have missed values that the level would have found.
 //!

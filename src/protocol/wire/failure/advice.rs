@@ -23,6 +23,8 @@ impl FailureReason {
             _ if self.unmet_level() == Some(UnmetLevel::Fixed) => false,
             // Nothing replaces the majority of a serial operation.
             Self::NoMajority { .. } | Self::SerialNotDecided => false,
+            // Such a delete is refused even if it is available.
+            Self::NoValueToDelete => false,
             // There is no replica to go on with.
             Self::NoReplicaReachable { .. }
             | Self::NoHintsWhileLeaving

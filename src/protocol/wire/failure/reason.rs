@@ -129,6 +129,10 @@ pub enum FailureReason {
     StrictLocalWrite,
     /// A retry names the operation ID of a different write of the same key.
     OperationIdReused,
+    /// The delete is blind, so it could not remove any value.
+    BlindDelete,
+    /// The node has no value for a delete without a context, and reaches too few replicas to find one.
+    NoValueToDelete,
     /// The request needs a feature that is switched on only once every member is upgraded.
     #[non_exhaustive]
     UpgradeIncomplete {
@@ -429,6 +433,7 @@ impl FailureReason {
             | Self::LevelTooHigh { .. }
             | Self::StrictLocalWrite
             | Self::OperationIdReused
+            | Self::BlindDelete
             | Self::UpgradeIncomplete { .. }
             | Self::RingRequestRefused { .. }
             | Self::MalformedFrame { .. }
@@ -445,6 +450,7 @@ impl FailureReason {
             | Self::ForwardedReadTimedOut
             | Self::ExpiryNotConfirmed
             | Self::ExpiryInDoubt
+            | Self::NoValueToDelete
             | Self::NoMajority { .. }
             | Self::SerialNotDecided
             | Self::SlotLocked

@@ -140,6 +140,8 @@ fn examples() -> Vec<FailureReason> {
         InvalidFeedCursor,
         TooLargeToWatch { limit_members: 16_384 },
         TooManyWatchers { limit: 65_536 },
+        BlindDelete,
+        NoValueToDelete,
     ]
 }
 

@@ -207,6 +207,16 @@ impl FailureReason {
                 NOT_WRITTEN,
                 "repeat the first write exactly, or use a new ID",
             ),
+            Self::BlindDelete => full(
+                "a blind write replaces no value, so a blind delete would delete nothing",
+                NOT_DONE,
+                "leave out `blind`, or delete with the context of a read",
+            ),
+            Self::NoValueToDelete => full(
+                "the node has no value of the key to delete, and reaches too few replicas to find one",
+                NOT_DONE,
+                "try another node, try again later, or delete with the context of an earlier read",
+            ),
             Self::UpgradeIncomplete { ability } => full(
                 format!("the cluster cannot {ability} yet"),
                 NOT_WRITTEN,

@@ -121,6 +121,10 @@ fn plan(
     if put.value.is_none() && !is_simple_delete(&found) {
         return None;
     }
+    // Such a delete must not end short: see `plan::delete_finds_no_value`.
+    if options.available && put.value.is_none() && put.context.is_none() && found.value.is_none() {
+        return None;
+    }
     let (dot, clock) = (core.next_dot(slot), core.store.clock(slot));
     let fits = match put.context {
         // An overwrite has seen the whole clock, and so replaces the local value.
