@@ -314,8 +314,8 @@ pub(in crate::control) fn left_message(core: &Core, ring: &Ring) -> String {
         format!(
             "this node has left cluster {cluster} in epoch {epoch}: stop it for good, or start it with \
              --restored to rejoin. If it was declared lost, rejoining discards the writes that only \
-             it has; to keep them, first stop it, and run `ringdove import DIR --skip-existing` with \
-             its data directory and the --endpoint of a member"
+             it has; to keep them, first stop it, and import its data directory: \
+             `ringdove import DIR --skip-existing --endpoint MEMBER`"
         )
     } else {
         format!(
