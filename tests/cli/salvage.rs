@@ -82,8 +82,9 @@ fn end_findings(peer: &Peer) {
 
 #[test]
 fn a_backup_or_directory_with_damaged_notes_is_salvaged() {
+    type Damage = fn(&Path);
     let stored = Stored::new();
-    let cases: [(&str, &[&str], fn(&Path)); 5] = [
+    let cases: [(&str, &[&str], Damage); 5] = [
         ("backup", &["node.note"], flip_last_byte),
         ("backup", &["control.note"], flip_last_byte),
         ("backup", &["node.note", "control.note"], remove),

@@ -13,10 +13,11 @@ use std::time::Duration;
 use ringdove_protocol::causality::DotSet;
 use ringdove_protocol::ring::{Scope, Token, View};
 use ringdove_protocol::rules::{Rule, holds};
-use ringdove_protocol::wire::{Action, Request, literal};
+use ringdove_protocol::wire::{Action, Request, UnmetLevel, literal};
 
 use crate::shard::core::Core;
 use crate::shard::in_flight::typed::timeout_ms;
+use crate::shard::put::unmet_with_read;
 use crate::shard::quorum::zones::{replicas_in_scope, replicas_needed};
 use crate::shard::replies::{Head, ReplyTo};
 
@@ -99,8 +100,10 @@ impl Reconnect {
     ) -> Option<Admitted> {
         let now = core.now.elapsed;
         let token = admitted.head.token;
-        if now < core.distrusts_copy_until {
-            read_at_write_level(&mut admitted.request);
+        if admitted.arrived < core.distrusts_copy_until
+            && let Some(view) = &core.view
+        {
+            read_at_write_level(view, token, &mut admitted.request);
         }
         let may_wait = (core.is_reconnecting() || !self.held.is_empty() || now > admitted.arrived)
             && matches!(admitted.reply_to, ReplyTo::Client(_))
@@ -145,7 +148,7 @@ impl Reconnect {
 }
 
 /// Lets a write that would read only the local copy ask as many replicas as it writes to.
-fn read_at_write_level(request: &mut Request) {
+fn read_at_write_level(view: &View, token: Token, request: &mut Request) {
     let operation = match request {
         Request::Operation(operation) => operation,
         Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => return,
@@ -155,7 +158,10 @@ fn read_at_write_level(request: &mut Request) {
         Action::Commands(commands) if commands.writes() => &mut commands.read,
         Action::Commands(_) | Action::Watch(_) => return,
     };
-    if read.is_one() {
+    // If the write will be refused anyway, its client must hear of the write level. It could not lower
+    // a read level that it has not chosen.
+    let write = (operation.level, operation.strict);
+    if read.is_one() && unmet_with_read(view, token, write, operation.options) == UnmetLevel::Read {
         *read = operation.level;
     }
 }
