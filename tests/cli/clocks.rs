@@ -85,7 +85,13 @@ fn one_wrong_clock_expires_nothing_early() {
     wrong.typed("put alone v --ttl 1h -w all").with(0);
     drop([wrong, right, third]);
     set_clock("+1d");
-    start(0).typed("get alone -r one").with(0);
+    let alone = start(0);
+    alone.typed("get alone -r one").with(0);
+    let force = "force-epoch --left n0 --others-are-gone";
+    assert!(alone.typed(force).with(7).err.contains("--trust-clocks"));
+    set_clock("+0");
+    alone.wait_while(force, |it| it.err.contains("--trust-clocks")).with(0);
+    alone.eventually("get alone", |it| it.code == 0);
 }
 
 #[test]

@@ -392,6 +392,7 @@ mod tests {
         "no_ttl",
         "only",
         "others_are_gone",
+        "trust_clocks",
         "past",
         "pick",
         "plan",

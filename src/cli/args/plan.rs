@@ -321,6 +321,9 @@ pub(crate) struct ForceArgs {
     /// Confirm that the other members do not run, and never will again
     #[arg(long)]
     pub others_are_gone: bool,
+    /// Go on although most of the remaining clocks differ from the cluster's time, and follow them
+    #[arg(long)]
+    pub trust_clocks: bool,
 }
 
 const DOCTOR_EXAMPLES: &str = "\

@@ -1,9 +1,9 @@
 //! `apply`, `pause`, `resume`, `abort` and `force-epoch`: the commands that change the ring.
 
-use ringdove_protocol::wire::{ChangeSet, ProposedChange, Question};
+use ringdove_protocol::wire::{Answer, ChangeSet, ProposedChange, Question};
 
 use crate::cli::args::{ApplyArgs, ApplyChange, Common, ForceArgs, Joins, ResumeArgs};
-use crate::cli::connection::connect;
+use crate::cli::connection::{Client, connect, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -51,6 +51,9 @@ pub(crate) async fn force(
         // Without the flag this is a dry run. The error says what is missing even if no node answers.
         if let Ok(client) = connect(common).await {
             Warnings::of_forced_epoch(&client, &args.left).await.print(output);
+            if let Err(refusal) = check_clocks(&client, args).await {
+                output.note(&refusal.what);
+            }
         }
         return Err(CliError::usage(
             "members that are not in --left would be removed, with all data that only they have",
@@ -58,11 +61,38 @@ pub(crate) async fn force(
         ));
     }
     let client = connect(common).await?;
+    check_clocks(&client, args).await?;
     let warnings = Warnings::of_forced_epoch(&client, &args.left).await;
     let changed = ask(&client, Question::Force { left: args.left.clone() }).await?;
     print(None, &changed, output);
     warnings.print(output);
     Ok(Exit::Ok)
+}
+
+/// Refuses to make a majority of members whose clocks are wrong. So far they have been a minority,
+/// and have kept the cluster's time.
+async fn check_clocks(client: &Client, args: &ForceArgs) -> Result<(), CliError> {
+    if args.trust_clocks {
+        return Ok(());
+    }
+    let Answer::Doctor(findings) = client.ask(Question::Doctor).await? else {
+        return Err(wrong_answer());
+    };
+    let of_clocks = findings.into_iter().filter(|it| it.code == "clock-differs");
+    let wrong = Vec::from_iter(of_clocks.flat_map(|it| it.members));
+    if 2 * wrong.len() <= args.left.len() {
+        return Ok(());
+    }
+    Err(CliError::new(
+        Exit::Refused,
+        format!(
+            "most of the remaining members have a clock that differs from the cluster's time: {}; \
+             they would follow those clocks, and values with a TTL could expire at once",
+            wrong.join(", ")
+        ),
+        "nothing was changed",
+        "set those clocks first, for example with NTP; if they are right, add --trust-clocks",
+    ))
 }
 
 fn requested_changes(change: &ApplyChange) -> Result<ChangeSet, CliError> {
