@@ -374,6 +374,11 @@ impl Session {
         self.settings.is_closing = true;
     }
 
+    /// Whether a command in flight would stop deleting keys if it knew that the client has gone.
+    pub fn deletes_in_pages(&self) -> bool {
+        self.settings.deletes_in_pages && self.has_commands()
+    }
+
     /// Whether the connection closes once all replies are written.
     pub fn is_closing(&self) -> bool {
         self.closing && self.commands.is_empty()
@@ -404,6 +409,7 @@ impl Session {
             return;
         }
         self.settings.now_ms = now_ms;
+        self.settings.deletes_in_pages = self.deletes_in_pages();
         if self.refuses(&arguments) {
             self.count(index_of(&arguments[0]), &arguments);
             let checked = check(&self.settings, &arguments).map(drop);

@@ -150,6 +150,8 @@ pub struct Settings {
     pub watch: Option<Watch>,
     /// Whether the client has said that it sends no more commands, and may have gone.
     pub is_closing: bool,
+    /// Whether one of the commands in flight deletes keys page by page, until its client has gone.
+    pub deletes_in_pages: bool,
     /// Whether reads are serial operations.
     pub reads_serially: bool,
     /// How many replicas must answer a read. With `None` the bucket's policy applies.
@@ -212,6 +214,7 @@ impl Settings {
             transaction: None,
             watch: None,
             is_closing: false,
+            deletes_in_pages: false,
             reads_serially: false,
             read: None,
             write: Consistency::default(),

@@ -290,7 +290,7 @@ impl Connection {
                 !self.accepts_commands(pressure)
                     && !self.is_backed_up(pressure)
                     && !redis.session.is_closing()
-                    && (redis.input.ended || !redis.in_flight.has_waits())
+                    && !redis.watches_for_hangup()
             }
             // Lanes carry the replies that end requests, so pausing them could never relieve
             // anything. One waits only so that its frames stay in order.

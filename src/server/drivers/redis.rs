@@ -181,7 +181,7 @@ impl Driver {
             }
             return !ended;
         }
-        if !ended && redis.in_flight.has_waits() {
+        if redis.watches_for_hangup() {
             return true;
         }
         if ended || !is_backed_up {

@@ -24,6 +24,8 @@ const READ_AHEAD_DELAY: Duration = Duration::from_millis(250);
 const WINDOW_BYTES: usize = 16 << 20;
 /// The limit that replaces [`WINDOW_BYTES`] while the replies of all clients take much memory.
 const CROWDED_WINDOW_BYTES: usize = 1 << 20;
+/// How much input is read behind a delete of many keys, to find out whether its client has gone.
+const BEHIND_DELETE_BYTES: usize = 64 << 20;
 /// Small reads are joined up to this size, so that the backlog has few parts.
 const CHUNK_BYTES: usize = 64 << 10;
 /// The buffer of a large command grows by this much beyond its known length.
@@ -92,6 +94,14 @@ impl RedisClient {
     /// Whether the client's next command must wait for earlier ones.
     pub(in crate::server) fn is_busy(&self) -> bool {
         self.session.is_busy() || self.deferred.is_some() && self.session.has_commands()
+    }
+
+    /// Whether a command in flight must learn when the client has gone. The end of a connection
+    /// arrives only after all input that was sent before it, so that input must be read.
+    pub(in crate::server) fn watches_for_hangup(&self) -> bool {
+        let deletes =
+            || self.session.deletes_in_pages() && self.input.buffer_memory() < BEHIND_DELETE_BYTES;
+        !self.input.ended && (self.in_flight.has_waits() || deletes())
     }
 
     /// The bytes of replies, unsent or expected, at which the client's next command waits.

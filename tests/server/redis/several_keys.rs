@@ -302,6 +302,21 @@ fn a_delete_of_many_keys_stops_after_a_page_when_its_client_has_gone() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
+fn a_flush_sees_the_close_of_its_client_behind_a_long_pipeline() {
+    let cluster = Cluster::start(&[1]);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    run(&mut redis, &format!("MSET {} 1", names("k", 0..50_000).replace(' ', " 1 ")));
+    let mut gone = Redis::to(cluster.addrs[0]);
+    gone.send(&[b"FLUSHDB"]);
+    // More than the buffers of both sockets hold.
+    (0..16).for_each(|_| gone.send(&[b"SET", b"behind", &[b'x'; 1 << 20]]));
+    gone.0.get_ref().shutdown(std::net::Shutdown::Write).unwrap();
+    let reply = gone.reply().text();
+    assert!(reply.starts_with("UNKNOWN the command stopped"), "{reply}");
+}
+
+#[test]
 fn before_protocol_8_a_flush_deletes_all_that_was_there_and_nothing_that_it_has_not_read() {
     let cluster = Cluster::start(&[2, 1, 1]);
     let mut redis = Redis::to(cluster.addrs[1]);

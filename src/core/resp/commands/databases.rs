@@ -98,6 +98,7 @@ pub fn flushdb(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         [mode] if mode.eq_ignore_ascii_case(b"ASYNC") || mode.eq_ignore_ascii_case(b"SYNC") => {}
         _ => return Err(syntax()),
     }
+    settings.deletes_in_pages = true;
     flush_from(settings, String::new(), false)
 }
 

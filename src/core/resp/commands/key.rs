@@ -14,7 +14,7 @@ use ringdove_protocol::wire::{
     Response, Write,
 };
 
-use super::key_pages::in_pages;
+use super::key_pages::{PAGE_KEYS, in_pages};
 use crate::resp::parse::Arguments;
 use crate::resp::plan::{
     self, Call, Combine, Plan, PlanResult, description, fetch, fetch_without_events, is_typed,
@@ -30,6 +30,7 @@ pub fn del(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     // A key that is named twice is deleted once.
     names.sort_unstable();
     names.dedup();
+    settings.deletes_in_pages |= names.len() > PAGE_KEYS;
     let mut is_first_page = true;
     in_pages(settings, &names, 1, move |settings, page| {
         if !std::mem::take(&mut is_first_page) && settings.is_closing {

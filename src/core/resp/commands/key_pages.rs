@@ -9,7 +9,7 @@ use crate::resp::reply::Reply;
 use crate::resp::step::{Settings, Step, StepResult, and_then};
 
 /// The number of keys in a page.
-const PAGE_KEYS: usize = 2_048;
+pub const PAGE_KEYS: usize = 2_048;
 
 /// Runs a command for some of its arguments.
 pub trait Handler: FnMut(&mut Settings, &[Bytes]) -> StepResult + Send + 'static {}
