@@ -4,8 +4,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 
 use super::advice::in_shell;
-use super::process::{Peer, directory};
+use super::process::{Peer, directory, ringdove};
 use super::silent::redis_replies;
+use super::tools::free_addr;
 
 /// The lines of the replies to these commands, without those that say OK.
 fn redis(peer: &Peer, commands: &[&str]) -> Vec<String> {
@@ -46,6 +47,25 @@ fn the_advice_for_a_refused_list_keeps_the_keys_of_the_database() {
     assert_eq!([&after[..2], &after[3..]], [&before[..2], &before[3..]]);
     assert_eq!(redis(&peer, &["SCARD tags", "LPUSH jobs mail", "DBSIZE"]), [":2500", ":1", ":6"]);
     assert_eq!(peer.typed("get name -b default").with(0).out, "ann");
+}
+
+#[test]
+fn keys_are_not_copied_while_a_member_may_have_the_only_copy_of_a_write() {
+    let dir = directory();
+    let addrs = [(); 3].map(|()| free_addr().to_string());
+    let seeds = addrs.join(",");
+    let [peer, other, _third] = [0, 1, 2].map(|node| {
+        let name = format!("n{node}");
+        let mut command =
+            ringdove(&["start", "--name", &name, "--listen", &addrs[node], "--seeds", &seeds]);
+        command.arg("--data").arg(dir.path().join(name));
+        Peer::run_by(command)
+    });
+    peer.typed("status --wait 10m").with(0);
+    peer.typed("put name ann").with(0);
+    drop(other);
+    let told = peer.typed("bucket map 0 apps --copy-keys").with(7).err;
+    assert!(told.contains("no answer from n1"), "{told}");
 }
 
 #[test]

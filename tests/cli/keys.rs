@@ -164,7 +164,7 @@ fn an_export_keeps_all_values_and_an_import_doubles_none() {
     let wrong = from.fed(&["import", "-"], b"k7\t7\n").with(2);
     assert!(wrong.err.contains("`put --lines` reads other forms"), "{}", wrong.err);
     let data = dir.path().join("to");
-    from.run(&["import", data.to_str().expect("UTF-8"), "--skip-existing"]).with(2);
+    from.run(&["import", data.to_str().expect("UTF-8"), "--from-line", "2"]).with(2);
 }
 
 /// The list counts a value that only one replica has. A quorum read misses it, so the export must

@@ -1,9 +1,13 @@
 //! `bucket map` and `bucket unmap`: choose the bucket that a Redis database stands for.
 
+use std::time::{Duration, Instant};
+
 use ringdove_client::RequestError;
+use ringdove_io::rt;
 use ringdove_protocol::key::{Key, is_serial_bucket};
 use ringdove_protocol::ring::database_of;
 use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::shell;
 use ringdove_protocol::wire::{
     ActivityQuery, Answer, ChangeOutcome, ClusterAnswer, ClusterRequest, KeyBounds, Request,
     Response,
@@ -21,6 +25,9 @@ use crate::cli::requests::key_pages::{KeyPages, KeyRange};
 use crate::cli::requests::redis_settings::redis_settings;
 
 const NOTHING_CHANGED: &str = "nothing was changed";
+/// How long a copy waits for members that are catching up.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(60);
+const STATUS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A new bucket for a database.
 pub(super) struct Mapping<'a> {
@@ -56,7 +63,10 @@ pub(super) async fn map(
             ),
             NOTHING_CHANGED,
             format!(
-                "name a bucket without keys: `ringdove bucket map {database} BUCKET --copy-keys`"
+                "name a bucket without keys: `ringdove bucket map {database} BUCKET --copy-keys`\n\
+                 if {new} has only an interrupted copy, delete its keys first:\n\
+                 ringdove keys {option} -o json | ringdove delete {option} --lines -",
+                option = shell::option("-b", &*new)
             ),
         ));
     }
@@ -73,6 +83,9 @@ pub(super) async fn map(
             )
         };
         confirm_at_terminal(&deed, NOTHING_CHANGED, output)?;
+    }
+    if copies {
+        await_all_writes(&client).await?;
     }
     let copy = BucketCopy { common, from: &old, to: &new };
     let copied = if copies { Some(copy.copy(output).await?) } else { None };
@@ -116,6 +129,33 @@ pub(super) async fn map(
         ));
     }
     Ok(Exit::Ok)
+}
+
+/// Waits until a copy would find every acknowledged write. A member that is cut off, or a hint, may
+/// have the only copy of one.
+async fn await_all_writes(client: &Client) -> Result<(), CliError> {
+    let deadline = Instant::now() + CATCH_UP_WAIT;
+    loop {
+        let status = client.status().await?;
+        // The count of conflicts is final for the same reason: all replicas have all writes.
+        if status.is_conflict_count_final() {
+            return Ok(());
+        }
+        let cause = match status.missing.as_slice() {
+            [] if Instant::now() < deadline => None,
+            [] => Some("members are still catching up".to_owned()),
+            missing => Some(format!("there is no answer from {}", missing.join(", "))),
+        };
+        if let Some(cause) = cause {
+            return Err(CliError::new(
+                Exit::Refused,
+                format!("{cause}, so the copy could miss acknowledged writes"),
+                NOTHING_CHANGED,
+                "run the command again when all members are up and have caught up:\nringdove status",
+            ));
+        }
+        rt::sleep(STATUS_INTERVAL).await;
+    }
 }
 
 /// If a switch from `old` to `new` may hide keys, the verb for "the bucket … keys".

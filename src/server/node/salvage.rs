@@ -240,5 +240,5 @@ fn describe_notes(loss: Option<&Loss>) -> Notice {
         format!("A damaged control.note was salvaged at a start, and the node lost {}.", loss.what);
     Notice::new(SALVAGED, Severity::Bad, fact)
         .effect("The node is a new cluster of its own, with only the keys that it had, and without their history.")
-        .remedy("Export the keys or set the policies again, and then remove the damaged files.")
+        .remedy("Export the keys, or set the policies again and map each Redis database to its earlier bucket, which `ringdove keys --all-buckets` shows. Then remove the damaged files.")
 }
