@@ -20,6 +20,10 @@ fn an_unanswered_change_is_reported_as_unknown_and_sent_once() {
         let asked = ringdove(&[change, &["--endpoint", &endpoints]].concat()).spawn();
         let asked = asked.expect("it runs");
         let mut node = first.accept();
+        if change[0] == "force-epoch" {
+            let about_clocks = node.request();
+            node.reply(&about_clocks, Message::Answer(Answer::Doctor(Vec::new())));
+        }
         if change != ["pause"] {
             node.refuse_plan();
         }

@@ -73,7 +73,7 @@ fn finding(peer: &Peer) -> Value {
 fn end_findings(peer: &Peer) {
     for finding in findings(peer) {
         let next = finding["next"].as_str().expect("a remedy");
-        let command = next.split('`').nth(1).expect("a command");
+        let command = next.rsplit('`').nth(1).expect("a command");
         output_of(Command::new("sh").args(["-c", command]));
     }
     peer.eventually("doctor -o json", |it| !it.out.contains("log-salvaged"));
