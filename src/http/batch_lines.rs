@@ -137,7 +137,7 @@ pub(crate) fn request(
     let misplaced = match line.op {
         Op::Get => value.is_some() || line.context.is_some() || line.blind || expires,
         Op::Put => value.is_none() || line.floor.is_some(),
-        Op::Delete => value.is_some() || line.floor.is_some() || expires,
+        Op::Delete => value.is_some() || line.floor.is_some() || line.blind || expires,
     };
     if misplaced {
         return Err(Problem::invalid(
