@@ -50,7 +50,11 @@ pub(crate) struct Settings {
     pub keep_id: bool,
     pub salvage: bool,
     pub rejoin: bool,
-    pub limits: Limits,
+    pub requests: usize,
+    /// The limit on the bytes of requests in each shard, if the file sets one.
+    pub request_bytes: Option<u64>,
+    /// The limit on the bytes of hints in each shard, if the file sets one.
+    pub hint_bytes: Option<u64>,
     /// The limit on the memory for keys in each shard, in bytes.
     pub key_memory: Option<u64>,
     /// Whether a configuration file was named that sets nothing.
@@ -148,11 +152,9 @@ impl Settings {
             keep_id: args.keep_id,
             salvage: args.salvage,
             rejoin: args.rejoin,
-            limits: Limits {
-                requests: file.limits.requests.map_or(standard.requests, |most| most as usize),
-                request_bytes: file.limits.request_bytes.unwrap_or(standard.request_bytes),
-                hint_bytes: file.limits.hint_bytes.unwrap_or(standard.hint_bytes),
-            },
+            requests: file.limits.requests.map_or(standard.requests, |most| most as usize),
+            request_bytes: file.limits.request_bytes,
+            hint_bytes: file.limits.hint_bytes,
             key_memory: file.limits.key_memory,
             empty_file,
         })
@@ -328,7 +330,9 @@ mod tests {
             keep_id: false,
             salvage: false,
             rejoin: false,
-            limits: Limits { requests: 7, request_bytes: 8, hint_bytes: 9 },
+            requests: 7,
+            request_bytes: Some(8),
+            hint_bytes: Some(9),
             key_memory: Some(10),
             empty_file: false,
         };
@@ -347,7 +351,8 @@ mod tests {
         let standard = settings(&[], "\n# nothing yet\n").expect("nothing is fine");
         assert!(standard.empty_file);
         assert_eq!((standard.listen.as_str(), standard.copies), ("127.0.0.1:7400", 3));
-        assert_eq!((standard.sync, standard.limits), (SyncMode::Always, Limits::default()));
+        assert_eq!((standard.sync, standard.requests), (SyncMode::Always, 65_536));
+        assert_eq!((standard.request_bytes, standard.hint_bytes), (None, None));
     }
 
     #[test]
@@ -376,7 +381,7 @@ mod tests {
             help.split_once("take precedence over the file:\n").expect("an example of a file").1;
         let read = settings(&[], file).expect("it is well formed");
         assert_eq!((read.seeds.len(), read.name.as_deref()), (3, Some("ann")));
-        assert_eq!(read.limits, Limits::default());
+        assert_eq!(read.requests, Limits::default().requests);
     }
 
     #[test]

@@ -24,6 +24,7 @@ mod drivers;
 #[cfg(feature = "http")]
 mod http;
 mod listener;
+mod memory;
 mod metrics;
 mod network;
 mod node;
@@ -52,7 +53,7 @@ pub use data::standalone::ran_alone;
 pub(crate) use data::standalone::synced_batches;
 pub use data::syncer::SyncMode;
 #[cfg(feature = "fuzzing")]
-pub(crate) use metrics::cgroup::memory_limit as cgroup_memory_limit;
+pub(crate) use memory::cgroup::memory_limit as cgroup_memory_limit;
 pub use metrics::counters::Metrics;
 #[cfg(feature = "cli")]
 pub(crate) use metrics::descriptors::raise_limit as raise_open_files_limit;

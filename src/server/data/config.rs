@@ -68,9 +68,8 @@ pub struct NodeConfig {
     pub tls_key: Option<PathBuf>,
     /// The limits on queued work in each shard.
     pub limits: Limits,
-    /// The memory that keys may take in each shard, in bytes. Each key needs about 100 bytes
-    /// besides its own length. A write that would add a key beyond the limit is refused before it
-    /// has any effect. `None` means half of the machine's memory, divided by the number of shards.
+    /// The size of each shard's key cache, in bytes. Each key needs about 100 bytes besides its own
+    /// length. `None` means a share of the node's memory, which is half of it on a large machine.
     pub key_memory: Option<u64>,
     /// The size of a log segment, in bytes. A shard uses two of them even when it has hardly any
     /// data.
@@ -101,6 +100,8 @@ pub struct NodeConfig {
 
 /// The limits on queued work in each shard of a node. A request beyond them is refused as
 /// overloaded, before it has any effect.
+///
+/// A limit in bytes that has its default value is lowered to fit the node's memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// The number of requests in flight, of all kinds.

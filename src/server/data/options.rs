@@ -41,6 +41,14 @@ pub struct NodeOptions {
     /// How long a start with a damaged log waits for the other replicas to answer before it fails.
     /// If they answer, the node salvages the log automatically. `None` means 3 s.
     pub replica_wait: Option<Duration>,
+    /// The memory that the node divides among its parts, in bytes. `None` means all that the process
+    /// may use, so a program that needs much memory itself should set it.
+    pub memory: Option<u64>,
+    /// Overrides [`Limits::request_bytes`](super::config::Limits::request_bytes). Unlike that field,
+    /// it also holds if it equals the default.
+    pub request_bytes: Option<u64>,
+    /// Overrides [`Limits::hint_bytes`](super::config::Limits::hint_bytes) in the same way.
+    pub hint_bytes: Option<u64>,
     /// The timeout of a request that names none, instead of 5 s.
     #[doc(hidden)]
     pub default_timeout: Option<Duration>,

@@ -42,6 +42,7 @@ use super::turn::Turn;
 use crate::server::data::journal_file;
 use crate::server::data::pool::Pool;
 use crate::server::data::upkeep_file::UpkeepFile;
+use crate::server::memory::{MeasuredUse, MemoryPart};
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::hot_keys::Sampler;
@@ -54,8 +55,6 @@ use crate::server::state::driver_context::DriverContext;
 
 /// How many times as long as for its sockets a round may take for its inbox.
 const INBOX_TIME_FACTOR: u32 = 4;
-/// How much of the end of the log is cached in memory, because recent writes are often read.
-const TAIL_BYTES: usize = 32 << 20;
 /// The most threads that read for one shard, which is the queue depth that the disk sees from it.
 const READERS_MAX: usize = 16;
 /// After a pause of this length, other members may have reset their lanes to this node.
@@ -92,6 +91,7 @@ pub(in crate::server) struct Driver {
     inbox: Inbox,
     log: LogAppender,
     upkeep: UpkeepFile,
+    memory_use: MeasuredUse,
     pub(super) index: IndexWriter,
     readers: Pool<ReadJob>,
     /// The reads of copies and of the scrub have their own queue, so that no client's waits in it.
@@ -138,7 +138,7 @@ impl Driver {
         config: ShardConfig,
     ) -> io::Result<Self> {
         let shards = config.shards;
-        store.keep_tail(TAIL_BYTES);
+        store.keep_tail(context.memory.per_shard(MemoryPart::LogTail) as usize);
         store.set_may_block(false);
         store.share_disk(shards);
         let log = LogAppender::start(context.clone(), store.end())?;
@@ -162,10 +162,11 @@ impl Driver {
         if let Some(scripts) = context.scripts.clone() {
             shard.set_script_engine(scripts);
         }
+        let client_bytes = context.memory.per_shard(MemoryPart::ClientBuffers) as usize;
         Ok(Driver {
             shard,
             shards,
-            sockets: Sockets::new(poll, context.client_bytes, Arc::clone(&context.counters)),
+            sockets: Sockets::new(poll, client_bytes, Arc::clone(&context.counters)),
             lanes: Lanes::new(context.number, shards),
             gathers: Gathers::default(),
             feeds: FeedGathers::default(),
@@ -179,6 +180,7 @@ impl Driver {
             inbox,
             log,
             upkeep,
+            memory_use: MeasuredUse::of(&context.memory),
             index: IndexWriter::new(&context),
             readers,
             background_readers,
@@ -240,7 +242,8 @@ impl Driver {
         Ok(())
     }
 
-    fn publish_stats(&self) {
+    fn publish_stats(&mut self) {
+        self.memory_use.set(MemoryPart::KeyCache, self.shard.store().memory());
         let (hints, copied, log) = (self.shard.hints(), self.shard.copied(), self.shard.log());
         self.inbox.publish_stats(ShardStats {
             hints,

@@ -28,8 +28,8 @@ use super::redis_broker::broker;
 use super::redis_client::ReadAhead;
 use super::turn::Turn;
 use crate::server::auth::access::{Access, audit};
+use crate::server::memory::process;
 use crate::server::metrics::counters::Counters;
-use crate::server::metrics::memory;
 use crate::server::network::listen::canonical;
 use crate::server::queues::inbox::NewClient;
 use crate::server::requests::validation::validate;
@@ -47,7 +47,7 @@ fn node_stats(context: &DriverContext, uptime: Duration) -> NodeStats {
     };
     NodeStats {
         uptime,
-        memory: memory::of_process(),
+        memory: process::resident_bytes(),
         clients: context.clients.load(Ordering::Relaxed) as u64,
         connections: sum(|counters| counters.clients_let_in.get()),
         commands: sum(|counters| counters.client_frames.get()),

@@ -30,8 +30,8 @@ use crate::http::headers::check_type;
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::writes::BatchTtl;
+use crate::server::memory::Reservation;
 use crate::server::queues::local_client::{LocalClient, PendingReply, Stopped};
-use crate::server::state::http_state::Reservation;
 
 /// The content types of newline-delimited JSON.
 const CONTENT_TYPES: [&str; 2] = ["application/x-ndjson", "application/jsonl"];

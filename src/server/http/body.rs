@@ -17,7 +17,8 @@ use ringdove_io::rt;
 use crate::http::FullResponse;
 use crate::http::content::{check_trailers, waits_for_continue};
 use crate::http::problem::Problem;
-use crate::server::state::http_state::{BodyBudget, Reservation};
+use crate::server::memory::Reservation;
+use crate::server::state::http_state::BodyBudget;
 
 /// How much of a refused request's body is read, and for how long, to keep its connection open.
 const DISCARD_BYTES: usize = 64 * 1024;
@@ -38,7 +39,7 @@ impl AsRef<[u8]> for Counted {
 /// Reserves memory for `bytes`, and returns bytes that release it when they are dropped.
 pub(super) fn counted(budget: &BodyBudget, bytes: Bytes) -> Result<Bytes, Problem> {
     let reservation = budget.try_reserve(bytes.len())?;
-    Ok(if reservation.is_uncounted() {
+    Ok(if reservation.bytes() == 0 {
         bytes
     } else {
         Bytes::from_owner(Counted(bytes, reservation))

@@ -21,6 +21,7 @@ use crate::http::exposition::{CONTENT_TYPE, Labels, Page};
 use crate::http::problem::Problem;
 use crate::http::{FullResponse, respond};
 use crate::server::cluster::redis_notices;
+use crate::server::memory::{MemoryPart, NodeMemory};
 use crate::server::metrics::counters::Metrics;
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::timings::{BUCKET_BOUNDS, Sums, Timings};
@@ -75,6 +76,7 @@ pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Proble
         member_problems(&mut page, &findings);
     }
     notices(&mut page, context);
+    memory(&mut page, &context.memory);
     refused_commands(&mut page, context);
     credential_files(&mut page, context);
     drivers(&mut page, context);
@@ -429,6 +431,18 @@ fn clocks(page: &mut Page, context: &NodeContext, members: &[MemberInfo]) {
 }
 
 /// The problems that this node has found in itself.
+fn memory(page: &mut Page, memory: &NodeMemory) {
+    let help = "The memory that this node may use.";
+    page.gauge("ringdove_memory_available_bytes", help, &known(memory.total));
+    let labels = MemoryPart::ALL.map(|part| [("part", part.name())]);
+    let parts = || labels.iter().zip(MemoryPart::ALL.map(|part| memory.of(part)));
+    let used = Vec::from_iter(parts().map(|(labels, budget)| (&labels[..], budget.used())));
+    page.gauge("ringdove_memory_used_bytes", "The memory that each part takes.", &used);
+    let limits = parts().map(|(labels, budget)| (&labels[..], budget.limit()));
+    let limits = Vec::from_iter(limits.filter(|(_, limit)| *limit < u64::MAX));
+    page.gauge("ringdove_memory_limit_bytes", "The memory that each part may take.", &limits);
+}
+
 fn notices(page: &mut Page, context: &NodeContext) {
     let mut counts: BTreeMap<[(&str, &str); 2], u32> = BTreeMap::new();
     for notice in context.notices.all() {

@@ -35,8 +35,8 @@ use crate::http::{
 };
 use crate::render::{self, StatusDetails, Volume};
 use crate::server::auth::access::{Access, NEEDS_TLS};
+use crate::server::memory::Reservation;
 use crate::server::state::context::NodeContext;
-use crate::server::state::http_state::Reservation;
 
 /// The most bytes of a plan or change of the ring.
 const MAX_CHANGES_BYTES: usize = 1 << 20;

@@ -1,12 +1,10 @@
-//! What a node measures about itself: counters, latencies, memory and file descriptors.
+//! What a node measures about itself: counters, latencies and file descriptors.
 
 pub(super) mod activity;
-pub(super) mod cgroup;
 pub(super) mod counters;
 pub(super) mod descriptors;
 #[cfg(feature = "http")]
 pub(super) mod gauges;
 pub(super) mod hot_keys;
-pub(super) mod memory;
 pub(super) mod slow_log;
 pub(super) mod timings;

@@ -43,6 +43,7 @@ use super::data::options::NodeOptions;
 use super::data::syncer::SyncMode;
 use super::data::watchdog::{self, Progress, WatchdogHandle, Watched};
 use super::listener::accept;
+use super::memory::NodeMemory;
 use super::metrics::counters::{Counters, Metrics};
 use super::network::listen::listen;
 use super::network::task_connections::TaskConnections;
@@ -160,9 +161,11 @@ impl Node {
             Datagrams::new(udp, advertise, &secrets, config.links.clone(), options.timeout_factor);
         let peers =
             Peers { datagrams: &mut datagrams, secrets: &secrets, config: &control, listens: addr };
+        let memory = Arc::new(NodeMemory::divide(&config, &options, directory.shards));
         let startup = Startup {
             config: &config,
             options: &options,
+            memory: &memory,
             directory: &mut directory,
             state: &mut state,
             peers,
@@ -208,7 +211,8 @@ impl Node {
             notices,
             fronts: config.fronts,
             #[cfg(feature = "http")]
-            http: super::state::http_state::HttpState::of(&config, &options),
+            http: super::state::http_state::HttpState::of(&config, &options, &memory),
+            memory,
             connections: TaskConnections::new(),
             control: control_mailbox,
             clients: Arc::new(AtomicUsize::new(0)),

@@ -21,9 +21,9 @@ use crate::server::data::data_directory::{DataDirectory, LastState};
 use crate::server::data::options::NodeOptions;
 use crate::server::data::syncer::SyncMode;
 use crate::server::drivers::driver::poll;
+use crate::server::memory::{MemoryPart, NodeMemory};
 use crate::server::metrics::counters::Counters;
 use crate::server::metrics::descriptors::{log_files, raise_limit};
-use crate::server::metrics::memory;
 use crate::server::queues::inbox::{Inbox, Mailbox, inbox};
 
 /// A driver and its shard, before its thread runs.
@@ -40,6 +40,7 @@ pub(super) struct PreparedDriver {
 pub(super) struct Startup<'a> {
     pub(super) config: &'a NodeConfig,
     pub(super) options: &'a NodeOptions,
+    pub(super) memory: &'a NodeMemory,
     pub(super) directory: &'a mut DataDirectory,
     pub(super) state: &'a mut ControlState,
     pub(super) peers: Peers<'a>,
@@ -88,7 +89,7 @@ impl Startup<'_> {
             is_on_disk: self.directory.may_have_index(),
             // An ordinary start does not read the old segments, and would miss their damage.
             is_rebuilt: config.salvage,
-            memory: key_memory(config, self.directory.shards),
+            memory: self.memory.per_shard(MemoryPart::KeyCache),
             ..IndexOptions::IN_MEMORY
         };
         let options = Options { segment_bytes: config.segment_bytes, last_actor_nonce, index };
@@ -213,12 +214,6 @@ fn highest_member(store: &Store) -> u16 {
         store.slots().flat_map(|slot| store.clock(slot).by_actor().map(|(actor, _)| actor));
     let actors = in_clocks.chain(store.retired().actors().iter().copied());
     actors.map(|actor| actor.member()).max().unwrap_or(0)
-}
-
-/// The memory for the keys of each shard.
-pub(super) fn key_memory(config: &NodeConfig, shards: u16) -> u64 {
-    let share = || memory::of_machine().map(|all| all / 2 / u64::from(shards));
-    config.key_memory.or_else(share).unwrap_or(u64::MAX)
 }
 
 /// Opens all shards in parallel, because each one replays a part of its log, or all of it.

@@ -8,9 +8,10 @@ use rand::RngExt;
 use ringdove_core::shard::ShardConfig;
 use ringdove_core::storage::RestoreFile;
 
-use super::startup::{PreparedDriver, key_memory};
+use super::startup::PreparedDriver;
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::drivers::driver::Driver;
+use crate::server::memory::MemoryPart;
 use crate::server::state::context::NodeContext;
 use crate::server::state::driver_context::DriverContext;
 
@@ -83,7 +84,7 @@ pub(super) fn spawn_drivers(
             scripts: scripts.clone(),
             data: config.data.as_path().into(),
             clients: Arc::clone(&context.clients),
-            client_bytes: config.limits.request_bytes as usize,
+            memory: Arc::clone(&context.memory),
         };
         let defaults = ShardConfig::with_timeout_factor(context.timeout_factor);
         let shard = ShardConfig {
@@ -92,9 +93,9 @@ pub(super) fn spawn_drivers(
             actor_nonce,
             seed: rand::rng().random(),
             requests_max: config.limits.requests,
-            request_bytes_max: config.limits.request_bytes,
-            hint_bytes_max: config.limits.hint_bytes,
-            key_memory_max: key_memory(config, context.shards),
+            request_bytes_max: context.memory.per_shard(MemoryPart::Requests),
+            hint_bytes_max: context.memory.per_shard(MemoryPart::Hints),
+            key_memory_max: context.memory.per_shard(MemoryPart::KeyCache),
             timeout_default: default_timeout.unwrap_or(defaults.timeout_default),
             ..defaults
         };

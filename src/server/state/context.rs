@@ -19,6 +19,7 @@ use ringdove_protocol::wire::{Caller, Hello, Host, Purpose, Refused, Welcome};
 use super::clock::Clock;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::data::watchdog::Progress;
+use crate::server::memory::NodeMemory;
 use crate::server::network::dual_stack::SecondAddresses;
 use crate::server::network::fronts::Fronts;
 use crate::server::network::links::Links;
@@ -55,6 +56,8 @@ pub(in crate::server) struct NodeContext {
     /// The state of the HTTP front.
     #[cfg(feature = "http")]
     pub(in crate::server) http: super::http_state::HttpState,
+    /// The budgets of the node's memory.
+    pub(in crate::server) memory: Arc<NodeMemory>,
     /// The connections that async tasks serve.
     pub(in crate::server) connections: TaskConnections,
     /// The mailbox of the control machine.

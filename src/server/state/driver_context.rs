@@ -13,6 +13,7 @@ use super::clock::Clock;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::data::syncer::SyncMode;
 use crate::server::data::watchdog::Progress;
+use crate::server::memory::NodeMemory;
 use crate::server::metrics::counters::Counters;
 use crate::server::network::links::Links;
 use crate::server::queues::control_mailbox::ControlMailbox;
@@ -59,6 +60,6 @@ pub(in crate::server) struct DriverContext {
     pub(in crate::server) data: Arc<Path>,
     /// The number of clients connected to the node.
     pub(in crate::server) clients: Arc<AtomicUsize>,
-    /// The memory that the buffers of all of this driver's clients together may use.
-    pub(in crate::server) client_bytes: usize,
+    /// The budgets of the node's memory.
+    pub(in crate::server) memory: Arc<NodeMemory>,
 }

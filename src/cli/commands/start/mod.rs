@@ -24,7 +24,7 @@ use crate::cli::render::json_line;
 use crate::cli::settings::Settings;
 use crate::cli::words::{count, list};
 use crate::server::{
-    Links, Node, NodeConfig, NodeOptions, OwnStatus, SECURE, StartError, SyncMode,
+    Limits, Links, Node, NodeConfig, NodeOptions, OwnStatus, SECURE, StartError, SyncMode,
     has_damaged_notes,
 };
 
@@ -163,7 +163,7 @@ fn config_of(settings: &Settings, output: &mut Output) -> Result<NodeConfig, Cli
         secret_file: settings.secret_file.clone(),
         tls_cert: settings.tls_cert.clone(),
         tls_key: settings.tls_key.clone(),
-        limits: settings.limits,
+        limits: Limits { requests: settings.requests, ..Limits::default() },
         key_memory: settings.key_memory,
         pages: settings.pages.clone(),
         restored: settings.restored,
@@ -184,6 +184,9 @@ fn options_of(settings: &Settings, common: &Common) -> NodeOptions {
         hold_protocol: settings.hold_protocol,
         replace_by_name: settings.replace_by_name,
         no_console: settings.no_console,
+        memory: None,
+        request_bytes: settings.request_bytes,
+        hint_bytes: settings.hint_bytes,
         default_timeout: None,
         timeout_factor: common.timeout_factor,
     }

@@ -10,11 +10,12 @@ use std::sync::{Arc, OnceLock};
 
 use crate::server::data::config::NodeConfig;
 use crate::server::data::options::NodeOptions;
+use crate::server::memory::{MemoryPart, NodeMemory};
 use crate::server::metrics::descriptors::{ConnectionLimits, raise_limit};
 use crate::server::metrics::timings::Timings;
 use crate::server::network::http_client::HttpClient;
 
-pub(in crate::server) use body_budget::{BodyBudget, Reservation};
+pub(in crate::server) use body_budget::BodyBudget;
 
 /// The shared state of the HTTP front.
 #[derive(Debug)]
@@ -43,14 +44,19 @@ pub(in crate::server) struct HttpState {
 
 impl HttpState {
     /// The initial state for a node with this configuration.
-    pub(in crate::server) fn of(config: &NodeConfig, options: &NodeOptions) -> Self {
+    pub(in crate::server) fn of(
+        config: &NodeConfig,
+        options: &NodeOptions,
+        memory: &NodeMemory,
+    ) -> Self {
+        let body_bytes = memory.of(MemoryPart::ClientBuffers).limit();
         HttpState {
             names: config.hosts.clone(),
             has_console: !options.no_console,
             data: config.data.clone(),
             disk_probes: Arc::default(),
-            body_budget: BodyBudget::new(config.limits.request_bytes),
-            stream_budget: BodyBudget::new(config.limits.request_bytes / 4),
+            body_budget: BodyBudget::new(body_bytes),
+            stream_budget: BodyBudget::new(body_bytes / 4),
             waiting: Arc::default(),
             waiting_max: OnceLock::new(),
             timings: Timings::default(),

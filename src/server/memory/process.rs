@@ -1,6 +1,6 @@
 //! How much memory the machine has for this process.
 //!
-//! Not here: how a node divides the memory among its shards (`node`).
+//! Not here: how a node divides the memory among its parts (`table`).
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use super::cgroup;
 
 /// The memory of the machine, or less if the process's cgroup or resource limits allow less. `None`
 /// when the system does not say.
-pub(in crate::server) fn of_machine() -> Option<u64> {
+pub(in crate::server) fn available_bytes() -> Option<u64> {
     let machine = read(Path::new("/proc/meminfo")).and_then(|text| in_bytes(&text, "MemTotal:"));
     // Beyond `ulimit -v` and `ulimit -d` an allocation fails, which ends the process.
     let [address_space, data] = [Resource::As, Resource::Data].map(|it| getrlimit(it).current);
@@ -18,7 +18,7 @@ pub(in crate::server) fn of_machine() -> Option<u64> {
 }
 
 /// The memory that this process uses. 0 when the system does not say.
-pub(in crate::server) fn of_process() -> u64 {
+pub(in crate::server) fn resident_bytes() -> u64 {
     let text = read(Path::new("/proc/self/status")).unwrap_or_default();
     in_bytes(&text, "VmRSS:").unwrap_or_default()
 }
