@@ -33,8 +33,8 @@ use std::process::ExitCode;
 use self::args::{Command, Format};
 use self::error::CliError;
 use self::error::advice::Advice;
-use self::output::Output;
 use self::output::redact::redacted;
+use self::output::{Output, log_queue, logging};
 use crate::render::{self, columns, paint, words};
 
 pub use args::Cli;
@@ -54,17 +54,32 @@ pub fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return usage(&error).into(),
     };
-    output::logging::init(&cli.command);
+    let runs_nodes = matches!(cli.command, Command::Start(_) | Command::Demo(_));
+    let start_queues = || log_queue::start(cli.common.timeout_factor, logging::describe_gap);
+    let _queues = match runs_nodes.then(start_queues).transpose() {
+        Ok(queues) => queues,
+        Err(error) => {
+            let what = "the threads that write the log cannot start";
+            let failure = CliError::io(what, &error, "no node was started");
+            Output::standard(cli.common.output).error(&failure);
+            return failure.exit.into();
+        }
+    };
+    logging::init(&cli.command);
     // These run programs of the user: a command, or an editor.
     #[cfg(target_os = "linux")]
     if matches!(cli.command, Command::Lease(_) | Command::Siblings(_)) {
         huge_pages.restore();
     }
     // A node stops gracefully, so it has its own handlers.
-    if !matches!(cli.command, Command::Start(_) | Command::Demo(_)) {
+    if !runs_nodes {
         process::termination::exit_on_signals();
     }
-    let mut output = Output::standard(cli.common.output);
+    // The demo prints answers, which must not be dropped, and none of its nodes waits for them.
+    let mut output = match cli.command {
+        Command::Start(_) => Output::queued(cli.common.output),
+        _ => Output::standard(cli.common.output),
+    };
     output.advice = Advice::of(&cli.common);
     let ended = commands::run(&cli.common, &cli.command, &mut output);
     let exit = match ended {

@@ -57,6 +57,8 @@ pub(crate) use memory::cgroup::memory_limit as cgroup_memory_limit;
 pub use metrics::counters::Metrics;
 #[cfg(feature = "cli")]
 pub(crate) use metrics::descriptors::raise_limit as raise_open_files_limit;
+#[cfg(feature = "cli")]
+pub(crate) use metrics::dropped_log_lines::count_dropped_log_lines;
 pub use network::fronts::Fronts;
 pub use network::links::Links;
 #[cfg(feature = "cli")]

@@ -129,9 +129,11 @@ fn a_broken_last_batch_is_answered_with_salvage_and_counted_as_a_gap() {
         salvage.stderr(fs::File::create(&log).expect("new"));
         let peer = Peer::run_by(salvage);
         peer.says("serving cluster ");
+        assert_eq!(peer.run(&["get", "first"]).with(0).out, "tea");
+        // Only a node that has stopped has surely written its log.
+        assert_eq!(peer.stop(), 0);
         let log = fs::read_to_string(log).expect("a log");
         assert!(log.contains(" with 1 gaps between or after them: 1 keys "), "{log}");
-        assert_eq!(peer.run(&["get", "first"]).with(0).out, "tea");
     }
 }
 

@@ -9,10 +9,13 @@ use log::{Log, Metadata, Record};
 use regex_lite::Regex;
 use serde::Serialize;
 
+use super::log_queue::{self, Stream};
 use super::redact::redacted;
 use crate::cli::args::Command;
 use crate::cli::paint::Paint;
 use crate::cli::process::environment::text_variable;
+use crate::cli::render::json_line;
+use crate::cli::words::count;
 use crate::server::AUDIT_TARGET;
 
 /// A line of the log as JSON.
@@ -31,11 +34,11 @@ struct RedactingStderr;
 impl Write for RedactingStderr {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(bytes);
-        io::stderr().write_all(redacted(&text).as_bytes()).map(|()| bytes.len())
+        Stream::Err.write_all(redacted(&text).as_bytes()).map(|()| bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
+        Stream::Err.flush()
     }
 }
 
@@ -66,7 +69,7 @@ impl Log for Filtered {
 fn levels_and_pattern(filter: &str) -> (&str, Option<Regex>) {
     let Some((levels, pattern)) = filter.split_once('/') else { return (filter, None) };
     let pattern = Regex::new(pattern).inspect_err(|error| {
-        eprintln!("warning: the pattern after the / in RINGDOVE_LOG is ignored: {error}");
+        log_queue::say(&format!("warning: the pattern after the / in RINGDOVE_LOG is ignored: {error}\n"));
     });
     (levels, pattern.ok())
 }
@@ -91,9 +94,7 @@ pub(in crate::cli) fn init(command: &Command) {
     if let Some(style) = text_variable(env_logger::DEFAULT_WRITE_STYLE_ENV) {
         builder.parse_write_style(&style);
     }
-    if text_variable("RINGDOVE_LOG_FORMAT")
-        .is_some_and(|format| format.eq_ignore_ascii_case("json"))
-    {
+    if wants_json() {
         builder.format(as_json);
     }
     let logger = builder.build();
@@ -102,6 +103,23 @@ pub(in crate::cli) fn init(command: &Command) {
     // stays.
     if log::set_boxed_logger(Box::new(Filtered { logger, pattern })).is_ok() {
         log::set_max_level(level);
+    }
+}
+
+fn wants_json() -> bool {
+    text_variable("RINGDOVE_LOG_FORMAT").is_some_and(|format| format.eq_ignore_ascii_case("json"))
+}
+
+/// The log line that stands for dropped ones. No filter applies to it.
+pub(in crate::cli) fn describe_gap(dropped: u64) -> String {
+    let lines = count(dropped, "log line was", "log lines were");
+    let message = format!("{lines} dropped, because the output was blocked or failed");
+    let time = Timestamp::now();
+    let target = module_path!();
+    if wants_json() {
+        json_line(&Line { time: time.to_string(), level: "warn".to_owned(), target, message })
+    } else {
+        format!("[{time:.0} WARN  {target}] {message}\n")
     }
 }
 

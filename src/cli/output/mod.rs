@@ -5,6 +5,7 @@
 //! output quietly; any other failure is reported once, at the end.
 
 pub(super) mod confirm;
+pub(super) mod log_queue;
 pub(super) mod logging;
 pub(super) mod redact;
 
@@ -12,6 +13,7 @@ use std::io::{self, IsTerminal, Write};
 
 use serde::Serialize;
 
+use self::log_queue::Stream;
 use self::redact::redacted;
 use super::args::Format;
 use super::error::CliError;
@@ -68,6 +70,12 @@ impl Output {
             out: Box::new(io::BufWriter::new(out)),
             err: Some(Box::new(err)),
         }
+    }
+
+    /// The same for a running node, which must not wait for a reader. Only whole lines may be printed.
+    pub(crate) fn queued(format: Format) -> Self {
+        let out = Box::new(Stream::Out);
+        Output { out, err: Some(Box::new(Stream::Err)), ..Output::standard(format) }
     }
 
     /// Output to a single stream, for the demo, so that messages and answers stay in order.

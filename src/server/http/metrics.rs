@@ -23,6 +23,7 @@ use crate::http::{FullResponse, respond};
 use crate::server::cluster::redis_notices;
 use crate::server::memory::{MemoryPart, NodeMemory};
 use crate::server::metrics::counters::Metrics;
+use crate::server::metrics::dropped_log_lines::dropped_log_lines;
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::timings::{BUCKET_BOUNDS, Sums, Timings};
 use crate::server::queues::inbox::{Mailbox, Permit, ShardStats};
@@ -76,6 +77,8 @@ pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Proble
         member_problems(&mut page, &findings);
     }
     notices(&mut page, context);
+    let help = "Log lines that were dropped, because the output was blocked or failed.";
+    page.counter("ringdove_dropped_log_lines_total", help, &[(&[], dropped_log_lines())]);
     memory(&mut page, &context.memory);
     refused_commands(&mut page, context);
     credential_files(&mut page, context);

@@ -3,6 +3,8 @@
 pub(super) mod activity;
 pub(super) mod counters;
 pub(super) mod descriptors;
+#[cfg(any(feature = "cli", feature = "http"))]
+pub(super) mod dropped_log_lines;
 #[cfg(feature = "http")]
 pub(super) mod gauges;
 pub(super) mod hot_keys;

@@ -18,6 +18,7 @@ use ringdove_protocol::wire::{Answer, MemberInfo, Question};
 use crate::cli::connection::default_options;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
+use crate::cli::output::log_queue;
 use crate::cli::words::list;
 use crate::server::{Links, Node, NodeConfig, NodeOptions, StartError};
 
@@ -83,9 +84,9 @@ impl Directory {
                 // A second signal ends the process without waiting for that.
                 let again = async { signals.next().await.is_err() };
                 if !remove.or(again).await {
-                    eprintln!("{left}");
+                    log_queue::say(&format!("{left}\n"));
                 }
-                std::process::exit(Exit::Interrupted.number().into());
+                log_queue::exit(Exit::Interrupted);
             }
         };
         rt::spawn(watch).detach();
@@ -96,7 +97,7 @@ impl Directory {
 impl Drop for Directory {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.0) {
-            eprintln!("{} could not be removed: {error}", self.0.display());
+            log_queue::say(&format!("{} could not be removed: {error}\n", self.0.display()));
         }
     }
 }

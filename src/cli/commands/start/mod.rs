@@ -18,7 +18,7 @@ use crate::cli::args::{Common, Format, StartArgs};
 use crate::cli::connection::with_port;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
-use crate::cli::output::Output;
+use crate::cli::output::{Output, log_queue};
 use crate::cli::output::redact::redacted;
 use crate::cli::render::json_line;
 use crate::cli::settings::Settings;
@@ -132,8 +132,8 @@ async fn exit_on_second_interrupt() {
     let mut asked = false;
     while let Ok(signal) = signals.next().await {
         if asked && signal == "SIGINT" {
-            eprintln!("stopped at once; the next start reads the log again");
-            std::process::exit(Exit::Interrupted.number().into());
+            log_queue::say("stopped at once; the next start reads the log again\n");
+            log_queue::exit(Exit::Interrupted);
         }
         asked = true;
     }
@@ -311,7 +311,7 @@ async fn report_startup(node: OwnStatus, settings: Settings, format: Format) {
             rt::sleep(LAST_POLL_INTERVAL).await;
             continue;
         };
-        let mut output = Output::standard(format);
+        let mut output = Output::queued(format);
         let addr = node.addr();
         if !status.cluster_id.is_empty() && status.waiting.is_empty() {
             let members = count(status.members.into(), "member", "members");
