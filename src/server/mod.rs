@@ -52,6 +52,8 @@ pub use data::standalone::ran_alone;
 #[cfg(feature = "cli")]
 pub(crate) use data::standalone::synced_batches;
 pub use data::syncer::SyncMode;
+#[cfg(feature = "cli")]
+pub(crate) use listener::observers::OBSERVER_NAME;
 #[cfg(feature = "fuzzing")]
 pub(crate) use memory::cgroup::memory_limit as cgroup_memory_limit;
 pub use metrics::counters::Metrics;

@@ -3,7 +3,7 @@
 use ringdove_protocol::wire::{Answer, Question};
 
 use crate::cli::args::{Common, DoctorArgs, Format};
-use crate::cli::connection::{connect, wrong_answer};
+use crate::cli::connection::{connect_as_observer, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -15,7 +15,7 @@ pub(crate) async fn doctor(
     args: &DoctorArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let client = connect(common).await?;
+    let client = connect_as_observer(common).await?;
     let Answer::Doctor(findings) = client.ask(Question::Doctor).await? else {
         return Err(wrong_answer());
     };

@@ -3,7 +3,7 @@
 use ringdove_protocol::wire::{Answer, Question};
 
 use crate::cli::args::{Common, Format};
-use crate::cli::connection::{connect, wrong_answer};
+use crate::cli::connection::{connect_as_observer, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -11,7 +11,7 @@ use crate::cli::render;
 
 /// Shows the members of the cluster.
 pub(crate) async fn members(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
-    let client = connect(common).await?;
+    let client = connect_as_observer(common).await?;
     let Answer::Members(members) = client.ask(Question::Members).await? else {
         return Err(wrong_answer());
     };

@@ -3,7 +3,7 @@
 use ringdove_protocol::wire::{Answer, Question};
 
 use crate::cli::args::{Common, Format, RingArgs};
-use crate::cli::connection::{connect, wrong_answer};
+use crate::cli::connection::{connect_as_observer, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -15,7 +15,7 @@ pub(crate) async fn ring(
     args: &RingArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let client = connect(common).await?;
+    let client = connect_as_observer(common).await?;
     let Answer::Ring(ring) = client.ask(Question::Ring).await? else {
         return Err(wrong_answer());
     };

@@ -8,7 +8,7 @@ use ringdove_protocol::wire::{
 };
 
 use crate::cli::args::{Common, Format, StatusArgs};
-use crate::cli::connection::connect;
+use crate::cli::connection::connect_as_observer;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -113,7 +113,7 @@ fn is_settled(status: &Status) -> bool {
 /// Whether all members are upgraded, and the cluster is about to switch to their protocol. Until then it
 /// refuses the new features.
 async fn awaits_switch(common: &Common) -> bool {
-    let Ok(client) = connect(common).await else { return true };
+    let Ok(client) = connect_as_observer(common).await else { return true };
     let Ok(Answer::Doctor(findings)) = client.ask(Question::Doctor).await else { return false };
     let has = |code| findings.iter().any(|finding| finding.code == code);
     has("switch-waits") && !has("older-release") && !has("protocol-held")
@@ -134,7 +134,7 @@ fn mark_split_clusters(status: &mut Status, other: &str, asked: &str) {
 }
 
 async fn ask_status(common: &Common) -> Result<Report, CliError> {
-    let client = connect(common).await?;
+    let client = connect_as_observer(common).await?;
     Ok(Report {
         status: client.status().await?,
         placement: client.placement().await?,

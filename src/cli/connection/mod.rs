@@ -23,7 +23,7 @@ use super::error::CliError;
 use super::error::type_names::{actual_type, name_type};
 use super::exit::Exit;
 use super::output::Output;
-use crate::server::DEFAULT_PORT;
+use crate::server::{DEFAULT_PORT, OBSERVER_NAME};
 #[cfg(feature = "http")]
 use crate::server::ProxyTimeouts;
 
@@ -36,6 +36,12 @@ const CONNECT_PAUSE: Duration = Duration::from_millis(250);
 /// Connects to the first endpoint that answers.
 pub(crate) async fn connect(common: &Common) -> Result<Client, CliError> {
     connect_with(common, credentials(common)?).await
+}
+
+/// Connects like [`connect`], for a few questions about the cluster. A node answers those even if it has
+/// no room for another client.
+pub(crate) async fn connect_as_observer(common: &Common) -> Result<Client, CliError> {
+    connect(&Common { writer: OBSERVER_NAME.to_owned(), ..common.clone() }).await
 }
 
 /// Connects like [`connect`], but keeps trying for up to `limit` while no node can be reached.

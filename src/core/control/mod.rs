@@ -92,7 +92,7 @@ pub use event::{Ask, Dialled, Effect, Event, Now, Outcome, Route, Secrecy};
 pub use gossip::Ignored;
 pub use gossip::watchdog::{Activity, Watchdog};
 pub use leader::planning::Draft;
-pub use local_node::notice::{Notice, Severity};
+pub use local_node::notice::{CLIENTS_REFUSED, Notice, Severity};
 pub use problems::SECURE;
 pub use recovery::last_copy::OtherReplicas;
 pub use recovery::roll_call::RollCall;

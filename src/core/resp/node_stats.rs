@@ -13,6 +13,10 @@ pub struct NodeStats {
     pub memory: u64,
     /// The number of connected clients.
     pub clients: u64,
+    /// The most clients that may be connected.
+    pub clients_max: u64,
+    /// The number of clients that were refused because of that limit.
+    pub refused_clients: u64,
     /// The number of client connections accepted so far.
     pub connections: u64,
     /// The number of requests received so far.

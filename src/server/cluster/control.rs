@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_lite::FutureExt;
-use ringdove_core::control::{Ask, Control, Effect, Event, Outcome};
+use ringdove_core::control::{CLIENTS_REFUSED, Ask, Control, Effect, Event, Outcome};
 use ringdove_core::resp::Topology;
 use ringdove_core::shard::event::Origin;
 use ringdove_io::rt;
@@ -31,6 +31,7 @@ use crate::server::actor_gc::fence_on_all_shards;
 use crate::server::data::growth::LogGrowth;
 use crate::server::network::lanes::lane_count;
 use crate::server::network::listen::canonical;
+use crate::server::metrics::refused_clients::RefusalReports;
 use crate::server::queues::control_mailbox::{
     ControlEvent, ControlInbox, PendingQuestion, ReceivedMessage,
 };
@@ -83,6 +84,8 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) waiting: WaitingClients,
     pub(in crate::server) next_reach_check: Duration,
     pub(in crate::server) next_client_review: Duration,
+    /// What the operator has been told of refused clients.
+    pub(in crate::server) refusal_reports: RefusalReports,
     pub(in crate::server) next_space_check: Duration,
     /// How much the log grew lately.
     pub(in crate::server) growth: LogGrowth,
@@ -199,7 +202,7 @@ impl ControlLoop {
                 }
                 self.pass_on_disk_space();
                 self.forecast_disk_space();
-                self.review_redis_clients();
+                self.review_clients();
                 self.pass_on_shard_stats();
                 self.renew_secrets();
                 // Heartbeats carry the durable log positions, so that peers can notice if this
@@ -241,13 +244,22 @@ impl ControlLoop {
         }
     }
 
-    /// Periodically updates the notices about Redis clients, whose codes the heartbeats carry.
-    fn review_redis_clients(&mut self) {
+    /// Periodically updates the notices about clients, whose codes the heartbeats carry.
+    fn review_clients(&mut self) {
         let now = self.context.clock.now().elapsed;
         if now >= self.next_client_review {
             self.next_client_review = now + CLIENT_REVIEW_INTERVAL;
-            redis_notices::update(&self.context);
+            self.update_client_notices();
         }
+    }
+
+    fn update_client_notices(&mut self) {
+        let context = &self.context;
+        redis_notices::update(context);
+        let clients = context.clients.load(Ordering::Relaxed);
+        let now = context.clock.now().elapsed;
+        let notice = self.refusal_reports.review(&context.admission, clients, now);
+        context.notices.replace(CLIENTS_REFUSED, notice);
     }
 
     fn pass_on_notices(&mut self) {
@@ -536,7 +548,7 @@ impl ControlLoop {
                 return rt::spawn(answer).detach();
             }
             Question::Doctor => {
-                redis_notices::update(&self.context);
+                self.update_client_notices();
                 self.pass_on_notices();
                 Some(Answer::Doctor(self.control.doctor()))
             }

@@ -49,6 +49,8 @@ fn node_stats(context: &DriverContext, uptime: Duration) -> NodeStats {
         uptime,
         memory: process::resident_bytes(),
         clients: context.clients.load(Ordering::Relaxed) as u64,
+        clients_max: context.admission.limits.clients as u64,
+        refused_clients: context.admission.refused(),
         connections: sum(|counters| counters.clients_let_in.get()),
         commands: sum(|counters| counters.client_frames.get()),
         bytes_in: sum(|counters| counters.bytes_in.get()),

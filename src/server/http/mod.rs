@@ -38,9 +38,9 @@ mod figures;
 mod health;
 mod history;
 mod keys;
-mod local_dispatch;
 mod long_poll;
 mod metrics;
+mod observers;
 mod policies;
 mod requests;
 mod serial;
@@ -66,6 +66,7 @@ use smol_hyper::rt::{FuturesIo, SmolTimer};
 
 use self::ask::RequestContext;
 use self::connection::Connection;
+pub(in crate::server) use self::observers::is_observer;
 use self::timeouts::Timeouts;
 use crate::server::auth::access::Access;
 use crate::server::queues::inbox::Permit;
@@ -87,6 +88,37 @@ pub(in crate::server) async fn serve(
 ) -> io::Result<()> {
     let timeouts = Timeouts::new(context.timeout_factor);
     serve_within(stream, access, context, timeouts).await
+}
+
+/// Answers one request, whose head has arrived, and closes the connection without waiting for the
+/// client.
+pub(in crate::server) async fn serve_observer(
+    stream: Stream,
+    access: Access,
+    context: Arc<NodeContext>,
+) -> io::Result<()> {
+    let Some(_open) = context.connections.join() else { return Ok(()) };
+    let socket = stream.socket().clone();
+    let request_context = RequestContext {
+        context: Arc::clone(&context),
+        access,
+        from: socket.peer_addr().ok(),
+        connection: Arc::new(Connection::new(socket)),
+        timeouts: Timeouts::new(context.timeout_factor),
+    };
+    let service = service_fn(|request| {
+        let context = request_context.clone();
+        async move { Ok::<_, Infallible>(requests::answer(context, request).await) }
+    });
+    let connection = http1::Builder::new()
+        .keep_alive(false)
+        .half_close(true)
+        .serve_connection(FuturesIo::new(stream), service);
+    let aborted = async {
+        context.connections.aborted().await;
+        Ok(())
+    };
+    connection.or(aborted).await.map_err(io::Error::other)
 }
 
 async fn serve_within(

@@ -35,7 +35,7 @@ pub(super) enum Interruption {
 impl Waiter {
     /// Admits a request, unless too many are waiting.
     pub(super) fn admit(context: &RequestContext) -> Result<Self, Problem> {
-        let limit = context.http.waiting_max(context.shards);
+        let limit = context.admission.limits.clients / 2;
         match Permit::try_acquire(&context.http.waiting, limit) {
             Some(permit) => Ok(Waiter { context: context.clone(), _permit: permit }),
             None => {

@@ -19,7 +19,8 @@ use ringdove_protocol::wire::{
     Denial, Greeting, Hello, Kind, Purpose, Refusal, Refused, Welcome, legacy,
 };
 
-use super::handshakes::HandshakePermit;
+use super::observers::{OBSERVER_NAME, Observer, ObserverFront};
+use super::slots::Slot;
 use crate::server::auth::access::{Access, NEEDS_TLS};
 use crate::server::network::fronts::Front;
 use crate::server::network::greet;
@@ -36,11 +37,15 @@ const NO_MEMBER: &str =
     "only nodes with the cluster's secret are members; start this one with --secret-file";
 
 /// A caller before its admission: its connection, its protocol and its rights.
-pub(in crate::server) struct Caller {
-    pub(in crate::server) stream: Stream,
-    pub(in crate::server) front: Front,
-    pub(in crate::server) access: Access,
+pub(super) struct Caller {
+    pub(super) stream: Stream,
+    pub(super) front: Front,
+    pub(super) access: Access,
 }
+
+/// What is left to do after an admission: to serve an observer, which keeps the slot of its handshake
+/// until it has one of its own.
+type Admitted = Option<(Observer, Slot)>;
 
 /// Why a caller is rejected before any greeting.
 #[derive(Debug, Clone, Copy)]
@@ -75,33 +80,59 @@ impl Caller {
     }
 
     /// Rejects the caller because it does not use TLS.
-    pub(in crate::server) async fn refuse_plain(self) -> io::Result<()> {
+    pub(super) async fn refuse_plain(self) -> io::Result<()> {
         self.reject(Reason::Forbidden, NEEDS_TLS).await
     }
 
+    /// Rejects the caller because there is no room for another client.
+    async fn refuse_as_full(self, context: &NodeContext) -> io::Result<Admitted> {
+        context.admission.count_refusal();
+        let limit = context.admission.limits.clients;
+        let words = format!("{limit} clients are connected; try another node");
+        self.reject(Reason::Busy, &words).await.map(|()| None)
+    }
+
     /// Admits the caller, or tells it why not.
-    pub(in crate::server) async fn admit(
+    pub(super) async fn admit(
         self,
         context: &Arc<NodeContext>,
-        (next_driver, clients_max): (&AtomicUsize, usize),
-        handshake_permit: HandshakePermit,
-    ) -> io::Result<()> {
+        next_driver: &AtomicUsize,
+        handshake: Slot,
+    ) -> io::Result<Admitted> {
         let closed = match self.front {
             Front::Native | Front::Tls => {
-                return greet(self, context, (next_driver, clients_max), handshake_permit).await;
+                return greet(self, context, next_driver, handshake).await;
             }
             Front::Http => (!context.fronts.http).then_some(HTTP_CLOSED),
             Front::Redis => (!context.fronts.redis).then_some(REDIS_CLOSED),
         };
         if let Some(words) = closed {
-            return self.reject(Reason::Forbidden, words).await;
+            return self.reject(Reason::Forbidden, words).await.map(|()| None);
         }
-        let Some(permit) = Permit::try_acquire(&context.clients, clients_max) else {
-            return self.reject(Reason::Busy, &too_many(clients_max)).await;
+        let Some(permit) = client_permit(context) else {
+            #[cfg(feature = "http")]
+            if self.front == Front::Http {
+                return self.admit_http_observer(context, handshake).await;
+            }
+            return self.refuse_as_full(context).await;
         };
-        drop(handshake_permit);
+        drop(handshake);
         let number = next_driver.fetch_add(1, Ordering::Relaxed);
-        self.serve(context, (number, permit)).await
+        self.serve(context, (number, permit)).await.map(|()| None)
+    }
+
+    /// Admits an HTTP caller for which there is no room, if it only observes the node.
+    #[cfg(feature = "http")]
+    async fn admit_http_observer(
+        mut self,
+        context: &NodeContext,
+        handshake: Slot,
+    ) -> io::Result<Admitted> {
+        if !self.stream.peek_until(crate::server::http::is_observer).await? {
+            return self.refuse_as_full(context).await;
+        }
+        let Caller { stream, access, .. } = self;
+        Ok(Some((Observer { stream, access, front: ObserverFront::Http }, handshake)))
     }
 
     /// Serves an HTTP or Redis client.
@@ -142,27 +173,27 @@ impl Caller {
     }
 }
 
-fn too_many(clients_max: usize) -> String {
-    format!("{clients_max} clients are connected; try another node")
+fn client_permit(context: &NodeContext) -> Option<Permit> {
+    Permit::try_acquire(&context.clients, context.admission.limits.clients)
 }
 
 /// Reads the hello of a native caller, and answers it.
 async fn greet(
     caller: Caller,
     context: &Arc<NodeContext>,
-    (next_driver, clients_max): (&AtomicUsize, usize),
-    handshake_permit: HandshakePermit,
-) -> io::Result<()> {
+    next_driver: &AtomicUsize,
+    handshake: Slot,
+) -> io::Result<Admitted> {
     let Caller { mut stream, access, .. } = caller;
     // Only the certificate proves membership, whatever the caller claims.
     let may_be_member = !access.is_unauthenticated() || stream.is_member();
     let greeting = match greet::read_frame(&mut stream).await {
         Ok((header, _)) if header.kind == Kind::Datagram => {
             if !may_be_member {
-                return refuse(stream, Refused::new(Refusal::Other, NO_MEMBER)).await;
+                return refuse(stream, Refused::new(Refusal::Other, NO_MEMBER)).await.map(|()| None);
             }
             context.control.datagram_link_opened(stream);
-            return Ok(());
+            return Ok(None);
         }
         Ok((header, body)) => Greeting::decode(header, &body).map_err(|error| error.to_string()),
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Err(error.to_string()),
@@ -172,39 +203,41 @@ async fn greet(
         Ok(Greeting::Hello(hello)) => hello,
         Ok(Greeting::Welcome(_) | Greeting::Refused(_)) => {
             let words = "a connection begins with a hello";
-            return refuse(stream, Refused::new(Refusal::Malformed, words)).await;
+            return refuse(stream, Refused::new(Refusal::Malformed, words)).await.map(|()| None);
         }
-        Err(why) => return refuse(stream, Refused::new(Refusal::Malformed, why)).await,
+        Err(why) => return refuse(stream, Refused::new(Refusal::Malformed, why)).await.map(|()| None),
     };
     if let Purpose::Lane { from, .. } | Purpose::Control { from } = &hello.purpose {
         if !may_be_member {
-            return refuse(stream, Refused::new(Refusal::Other, NO_MEMBER)).await;
+            return refuse(stream, Refused::new(Refusal::Other, NO_MEMBER)).await.map(|()| None);
         }
         if !context.is_link_open(from.node) {
             // A simulated network partition drops everything, even a refusal.
-            return Ok(());
+            return Ok(None);
         }
     }
     let welcome = match context.answer_hello(&hello) {
         Ok(welcome) => welcome,
-        Err(refused) => return refuse(stream, refused).await,
+        Err(refused) => return refuse(stream, refused).await.map(|()| None),
     };
     match hello.purpose {
-        Purpose::Client { .. } => {
-            let refused = match access_of(access, &hello, context) {
-                Ok(access) => match Permit::try_acquire(&context.clients, clients_max) {
-                    Some(permit) => {
-                        // Clients that wait at the startup gate do not hold up other handshakes.
-                        drop(handshake_permit);
-                        let client = (stream, access, permit);
-                        let driver = next_driver.fetch_add(1, Ordering::Relaxed);
-                        return admit_client(client, (&hello, welcome), context, driver).await;
-                    }
-                    None => Refused::new(Refusal::TooMany, too_many(clients_max)),
-                },
-                Err(refused) => refused,
+        Purpose::Client { ref name } => {
+            let access = match access_of(access, &hello, context) {
+                Ok(access) => access,
+                Err(refused) => return refuse(stream, refused).await.map(|()| None),
             };
-            refuse(stream, refused).await
+            let Some(permit) = client_permit(context) else {
+                if name == OBSERVER_NAME {
+                    let front = ObserverFront::Native(welcome);
+                    return Ok(Some((Observer { stream, access, front }, handshake)));
+                }
+                return Caller { stream, front: Front::Native, access }.refuse_as_full(context).await;
+            };
+            // Clients that wait at the startup gate do not hold up other handshakes.
+            drop(handshake);
+            let driver = next_driver.fetch_add(1, Ordering::Relaxed);
+            admit_client((stream, access, permit), (&hello, welcome), context, driver).await?;
+            Ok(None)
         }
         Purpose::Lane { from, shard, shards, to_shard } => {
             let Some(member) = from.member else {
@@ -218,13 +251,13 @@ async fn greet(
             let link = stream.detach()?;
             let lane = NewLane { member, number, shards, protocol, link, guard: None };
             context.drivers[usize::from(to_shard)].complete(Completion::Lane(lane));
-            Ok(())
+            Ok(None)
         }
         Purpose::Control { from } => {
             let protocol = welcome.protocol;
             greet::write(&mut stream, &Greeting::Welcome(welcome)).await?;
             context.control.control_link_opened(from.node, protocol, stream);
-            Ok(())
+            Ok(None)
         }
     }
 }

@@ -6,9 +6,11 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The most clients that may be connected, if there are descriptors for them.
-const CLIENTS_MAX: usize = 10_000;
+pub(super) const CLIENTS_MAX: usize = 10_000;
 /// The most connections that may be in their handshake.
 const HANDSHAKES_MAX: usize = 512;
+/// The most observers, such as probes, that may be connected besides the clients.
+const OBSERVERS_MAX: usize = 16;
 /// The descriptors that a node needs besides its shards: sockets, threads, metadata files and
 /// members.
 const NODE_DESCRIPTORS: usize = 32;
@@ -50,6 +52,8 @@ pub(in crate::server) struct ConnectionLimits {
     pub(in crate::server) clients: usize,
     /// The most connections in their handshake.
     pub(in crate::server) handshakes: usize,
+    /// The most connections of observers, while there is no room for clients.
+    pub(in crate::server) observers: usize,
 }
 
 impl ConnectionLimits {
@@ -57,10 +61,12 @@ impl ConnectionLimits {
     pub(in crate::server) fn of(limit: usize, shards: u16) -> Self {
         let own = reserved_descriptors(limit, shards);
         let free = limit.saturating_sub(own).max(limit / 4);
-        let handshakes = HANDSHAKES_MAX.min(free / 4).max(1);
+        let others = (HANDSHAKES_MAX + OBSERVERS_MAX).min(free / 4).max(2);
+        let observers = OBSERVERS_MAX.min(others / 3).max(1);
         ConnectionLimits {
-            clients: CLIENTS_MAX.min(free - free.min(handshakes)).max(1),
-            handshakes,
+            clients: CLIENTS_MAX.min(free - free.min(others)).max(1),
+            handshakes: others - observers,
+            observers,
         }
     }
 }
@@ -80,14 +86,14 @@ mod tests {
     fn clients_leave_the_node_what_it_needs() {
         assert_eq!(
             ConnectionLimits::of(1 << 20, 16),
-            ConnectionLimits { clients: 10_000, handshakes: 512 }
+            ConnectionLimits { clients: 10_000, handshakes: 512, observers: 16 }
         );
         for limit in [100, 256, 1024, 4096] {
             for shards in [1, 4, 16] {
-                let ConnectionLimits { clients, handshakes } = ConnectionLimits::of(limit, shards);
+                let ConnectionLimits { clients, handshakes, observers } = ConnectionLimits::of(limit, shards);
                 let own = reserved_descriptors(limit, shards);
                 assert!(
-                    clients > 0 && clients + handshakes <= limit.saturating_sub(own).max(limit / 4)
+                    clients > 0 && clients + handshakes + observers <= limit.saturating_sub(own).max(limit / 4)
                 );
             }
         }

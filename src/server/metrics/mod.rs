@@ -8,5 +8,6 @@ pub(super) mod dropped_log_lines;
 #[cfg(feature = "http")]
 pub(super) mod gauges;
 pub(super) mod hot_keys;
+pub(super) mod refused_clients;
 pub(super) mod slow_log;
 pub(super) mod timings;

@@ -45,6 +45,8 @@ use super::data::watchdog::{self, Progress, WatchdogHandle, Watched};
 use super::listener::accept;
 use super::memory::NodeMemory;
 use super::metrics::counters::{Counters, Metrics};
+use super::metrics::descriptors::{ConnectionLimits, raise_limit};
+use super::metrics::refused_clients::{Admission, RefusalReports};
 use super::network::listen::listen;
 use super::network::task_connections::TaskConnections;
 use super::notices::Notices;
@@ -199,6 +201,7 @@ impl Node {
         let kept_logs = report_kept(&directory, notices.clone());
 
         let (control_mailbox, control_inbox, received) = control_channel();
+        let limits = ConnectionLimits::of(raise_limit(), directory.shards);
         let context = Arc::new(NodeContext {
             name,
             advertise,
@@ -216,6 +219,7 @@ impl Node {
             connections: TaskConnections::new(),
             control: control_mailbox,
             clients: Arc::new(AtomicUsize::new(0)),
+            admission: Arc::new(Admission::new(limits)),
             closed: AtomicBool::new(false),
             is_unreached: AtomicBool::new(false),
             is_in_place_of_member: AtomicBool::new(false),
@@ -262,6 +266,7 @@ impl Node {
             waiting: WaitingClients::default(),
             next_reach_check: Duration::ZERO,
             next_client_review: Duration::ZERO,
+            refusal_reports: RefusalReports::default(),
             next_space_check: Duration::ZERO,
             growth: LogGrowth::default(),
             roster: None,

@@ -84,6 +84,7 @@ pub(super) fn spawn_drivers(
             scripts: scripts.clone(),
             data: config.data.as_path().into(),
             clients: Arc::clone(&context.clients),
+            admission: Arc::clone(&context.admission),
             memory: Arc::clone(&context.memory),
         };
         let defaults = ShardConfig::with_timeout_factor(context.timeout_factor);

@@ -4,7 +4,7 @@
 //! the shard of its key, or to the first driver, and the reply comes back to the task that sent it.
 //!
 //! Invariant: each request is answered once, at the latest when the node has stopped. A write that
-//! ends in that way has an unknown outcome. Not here: routing (`server/http/local_dispatch.rs`),
+//! ends in that way has an unknown outcome. Not here: routing (`state/local_dispatch.rs`),
 //! and limits on callers.
 
 use std::collections::HashMap;

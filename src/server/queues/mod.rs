@@ -7,9 +7,5 @@
 
 pub(super) mod control_mailbox;
 pub(super) mod inbox;
-#[cfg_attr(
-    not(feature = "http"),
-    allow(dead_code, reason = "only the HTTP front asks from inside the node")
-)]
 pub(super) mod local_client;
 pub(super) mod subscribers;

@@ -20,6 +20,7 @@ use super::clock::Clock;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::data::watchdog::Progress;
 use crate::server::memory::NodeMemory;
+use crate::server::metrics::refused_clients::Admission;
 use crate::server::network::dual_stack::SecondAddresses;
 use crate::server::network::fronts::Fronts;
 use crate::server::network::links::Links;
@@ -64,6 +65,8 @@ pub(in crate::server) struct NodeContext {
     pub(in crate::server) control: ControlMailbox,
     /// The number of connected clients.
     pub(in crate::server) clients: Arc<AtomicUsize>,
+    /// The limits on connections, and the count of refused clients.
+    pub(in crate::server) admission: Arc<Admission>,
     /// Whether the node is stopping, and accepts no more connections.
     pub(in crate::server) closed: AtomicBool,
     /// Whether the node waits for a cluster, and others do not reach it at its advertised address.

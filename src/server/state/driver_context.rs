@@ -17,6 +17,7 @@ use crate::server::memory::NodeMemory;
 use crate::server::metrics::counters::Counters;
 use crate::server::network::links::Links;
 use crate::server::queues::control_mailbox::ControlMailbox;
+use crate::server::metrics::refused_clients::Admission;
 use crate::server::queues::inbox::Mailbox;
 use crate::server::queues::local_client::LocalClient;
 
@@ -60,6 +61,8 @@ pub(in crate::server) struct DriverContext {
     pub(in crate::server) data: Arc<Path>,
     /// The number of clients connected to the node.
     pub(in crate::server) clients: Arc<AtomicUsize>,
+    /// The limits on connections, and the count of refused clients.
+    pub(in crate::server) admission: Arc<Admission>,
     /// The budgets of the node's memory.
     pub(in crate::server) memory: Arc<NodeMemory>,
 }

@@ -239,7 +239,7 @@ fn a_node_serves_10_000_clients_of_which_5_000_wait() {
     let mut others = Vec::from_iter(others);
     assert_eq!(ping().err().as_deref(), Some("-ERR max number of clients reached"));
     let mut above = Http::to(addr);
-    assert_eq!(above.ask("GET /health/live", &[], b"").status, 503);
+    assert_eq!(above.ask("GET /v1/kv/b/k", &[], b"").status, 503);
     others.pop();
     eventually("a client that has left makes room", ping);
 

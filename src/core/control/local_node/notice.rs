@@ -6,6 +6,15 @@ use std::collections::BTreeSet;
 
 use ringdove_protocol::wire::gossip::{MAX_NOTICE_CODE, MAX_NOTICES, NoticeCode};
 
+/// The code of the notice that a node has refused clients at its limit. While it is
+/// [`Severity::Bad`], members direct Redis clients to other nodes.
+pub const CLIENTS_REFUSED: &str = "clients-refused";
+
+/// Whether the node with these notices has no room for clients.
+pub(in crate::control) fn refuses_clients(notices: &[NoticeCode]) -> bool {
+    notices.iter().any(|(grade, code)| *grade == Severity::Bad as u8 && code == CLIENTS_REFUSED)
+}
+
 /// How severe a problem is. Heartbeats encode it as its index in this list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {

@@ -9,6 +9,7 @@ use ringdove_protocol::wire::PROTOCOL_REDIS_DISCOVERY;
 use crate::control::Control;
 use crate::control::core::Phase;
 use crate::control::gossip::Membership;
+use crate::control::local_node::notice::refuses_clients;
 use crate::control::ring_analysis::member_names::counted;
 
 /// For how long a node still counts as full after it last was. A node at its limit has room
@@ -100,7 +101,7 @@ fn entry(members: &Membership, number: MemberNumber, has_quorum: impl Fn() -> bo
             number,
             addr: members.local.addr,
             is_up: true,
-            takes_writes: stores_writes && members.keys_full_until.is_none(),
+            takes_writes: stores_writes && members.keys_full_until.is_none() && !refuses_clients(&members.local.notices),
             serves_redis: !members.local.redis_off,
         };
     };
@@ -112,7 +113,7 @@ fn entry(members: &Membership, number: MemberNumber, has_quorum: impl Fn() -> bo
         number,
         addr: known.addr,
         is_up: known.usable() && !members.has_stalled_lane(number),
-        takes_writes: stores_writes && !known.keys_full && !is_worse_off,
+        takes_writes: stores_writes && !known.keys_full && !is_worse_off && !refuses_clients(&known.notices),
         serves_redis: tells && !known.redis_off,
     }
 }

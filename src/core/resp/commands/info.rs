@@ -110,6 +110,7 @@ fn render(
             "Clients",
             vec![
                 ("connected_clients", count(clients)),
+                ("maxclients", count(figures.clients_max)),
                 ("blocked_clients", count(sum(|it| it.blocked.get()))),
             ],
         ),
@@ -138,6 +139,7 @@ fn render(
                 ("total_commands_processed", count(commands)),
                 ("total_net_input_bytes", count(figures.bytes_in)),
                 ("total_net_output_bytes", count(figures.bytes_out)),
+                ("rejected_connections", count(figures.refused_clients)),
                 ("expired_keys", count(figures.expired_keys)),
                 // No key is ever deleted to make room.
                 ("evicted_keys", count(0)),

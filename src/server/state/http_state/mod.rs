@@ -6,12 +6,11 @@ mod body_budget;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use crate::server::data::config::NodeConfig;
 use crate::server::data::options::NodeOptions;
 use crate::server::memory::{MemoryPart, NodeMemory};
-use crate::server::metrics::descriptors::{ConnectionLimits, raise_limit};
 use crate::server::metrics::timings::Timings;
 use crate::server::network::http_client::HttpClient;
 
@@ -35,7 +34,6 @@ pub(in crate::server) struct HttpState {
     pub(in crate::server) stream_budget: BodyBudget,
     /// How many long polls and streams are open.
     pub(in crate::server) waiting: Arc<AtomicUsize>,
-    waiting_max: OnceLock<usize>,
     /// The counts and latencies of HTTP requests.
     pub(in crate::server) timings: Timings,
     /// Asks other members for their figures.
@@ -58,16 +56,9 @@ impl HttpState {
             body_budget: BodyBudget::new(body_bytes),
             stream_budget: BodyBudget::new(body_bytes / 4),
             waiting: Arc::default(),
-            waiting_max: OnceLock::new(),
             timings: Timings::default(),
             client: HttpClient::default(),
         }
-    }
-
-    /// The most long polls and streams of a node with this many shards. Each holds a connection,
-    /// so half of those are left to other clients.
-    pub(in crate::server) fn waiting_max(&self, shards: u16) -> usize {
-        *self.waiting_max.get_or_init(|| ConnectionLimits::of(raise_limit(), shards).clients / 2)
     }
 
     /// The data directory.
