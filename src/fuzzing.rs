@@ -150,3 +150,9 @@ pub fn cgroup_memory_limit(read: &dyn Fn(&std::path::Path) -> Option<String>) ->
 pub fn socket_owner(table: &str, from: SocketAddr, to: SocketAddr) -> Option<u32> {
     crate::server::socket_owner_in(table, from, to)
 }
+
+/// The number of connections in a part of an answer of `sock_diag(7)`. `None` if it is refused.
+pub fn socket_report_count(answer: &[u8]) -> Option<usize> {
+    let mut reports = Vec::new();
+    crate::server::parse_socket_reports(answer, &mut reports).ok().map(|_| reports.len())
+}

@@ -232,10 +232,11 @@ const MEMBER: Keepalive = Keepalive {
     unacknowledged_ms: 10_000,
 };
 /// A client may stop reading for a moment, and a full receive window also counts towards the
-/// timeout.
+/// timeout. The probes span 20 s, so that an idle connection survives an outage of 15 s whenever it
+/// begins.
 const CLIENT: Keepalive = Keepalive {
-    idle: Duration::from_secs(20),
-    probes: Duration::from_secs(5),
+    idle: Duration::from_secs(10),
+    probes: Duration::from_secs(2),
     unacknowledged_ms: 30_000,
 };
 
@@ -270,12 +271,13 @@ pub fn end_when_gone(stream: &TcpStream) -> io::Result<()> {
 }
 
 /// Lets the other end of a connection stop reading for any time, after [`end_when_gone`]. An idle
-/// connection to a machine that has vanished still ends within half a minute, and one with unacknowledged
-/// data when the system stops retransmitting (tcp(7)).
+/// connection to a machine that has vanished still ends within half a minute, but one with unacknowledged
+/// data only when the system stops retransmitting (tcp(7)), so the caller should watch for that itself.
 #[doc(hidden)]
 pub fn allow_slow_reader(stream: &TcpStream) -> io::Result<()> {
     use rustix::net::sockopt;
-    sockopt::set_tcp_keepcnt(stream, 2)?;
+    let probing = Duration::from_millis(CLIENT.unacknowledged_ms.into()) - CLIENT.idle;
+    sockopt::set_tcp_keepcnt(stream, probing.div_duration_f32(CLIENT.probes) as u32)?;
     #[cfg(target_os = "linux")]
     sockopt::set_tcp_user_timeout(stream, 0)?;
     Ok(())

@@ -66,6 +66,8 @@ pub use network::links::Links;
 #[cfg(feature = "cli")]
 pub(crate) use network::listen::is_local;
 #[cfg(feature = "fuzzing")]
+pub(crate) use network::sock_diag::parse as parse_socket_reports;
+#[cfg(feature = "fuzzing")]
 pub(crate) use network::socket_owner::owner_in as socket_owner_in;
 pub use node::Node;
 #[cfg(feature = "cli")]

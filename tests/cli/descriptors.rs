@@ -19,7 +19,9 @@ fn node_with_few_descriptors(dir: &Path) -> Peer {
     few.args(["-c", "ulimit -n 100 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_ringdove")])
         .envs(environment());
     few.args(["start", "--listen", "127.0.0.1:0", "--name", "ann", "--data"]).arg(dir.join("node"));
-    few.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(File::create(dir.join("log")).expect("a log"));
+    few.stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(File::create(dir.join("log")).expect("a log"));
     let peer = Peer::run_by(few);
     peer.says("serving cluster ");
     peer

@@ -119,7 +119,8 @@ fn a_node_serves_while_its_log_is_blocked_and_later_says_how_many_lines_it_dropp
         line["message"].as_str().expect("a message").to_owned()
     }));
     let gaps = messages.iter().filter_map(|it| it.split_once(" log line"));
-    let reported: u64 = gaps.map(|(count, _)| count.replace(',', "").parse::<u64>().expect("a number")).sum();
+    let reported: u64 =
+        gaps.map(|(count, _)| count.replace(',', "").parse::<u64>().expect("a number")).sum();
     assert!(reported >= dropped, "{reported} of {dropped}");
     assert!(messages.iter().any(|it| it == "stopping on SIGTERM"));
 }

@@ -23,9 +23,9 @@ use super::error::CliError;
 use super::error::type_names::{actual_type, name_type};
 use super::exit::Exit;
 use super::output::Output;
-use crate::server::{DEFAULT_PORT, OBSERVER_NAME};
 #[cfg(feature = "http")]
 use crate::server::ProxyTimeouts;
+use crate::server::{DEFAULT_PORT, OBSERVER_NAME};
 
 /// The client that commands use. Its errors have typed reasons.
 pub(crate) type Client = ringdove_client::Client<RequestError>;

@@ -69,7 +69,9 @@ impl Log for Filtered {
 fn levels_and_pattern(filter: &str) -> (&str, Option<Regex>) {
     let Some((levels, pattern)) = filter.split_once('/') else { return (filter, None) };
     let pattern = Regex::new(pattern).inspect_err(|error| {
-        log_queue::say(&format!("warning: the pattern after the / in RINGDOVE_LOG is ignored: {error}\n"));
+        log_queue::say(&format!(
+            "warning: the pattern after the / in RINGDOVE_LOG is ignored: {error}\n"
+        ));
     });
     (levels, pattern.ok())
 }

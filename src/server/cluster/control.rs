@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_lite::FutureExt;
-use ringdove_core::control::{CLIENTS_REFUSED, Ask, Control, Effect, Event, Outcome};
+use ringdove_core::control::{Ask, CLIENTS_REFUSED, Control, Effect, Event, Outcome};
 use ringdove_core::resp::Topology;
 use ringdove_core::shard::event::Origin;
 use ringdove_io::rt;
@@ -29,9 +29,9 @@ use super::dial::Dialler;
 use super::redis_notices;
 use crate::server::actor_gc::fence_on_all_shards;
 use crate::server::data::growth::LogGrowth;
+use crate::server::metrics::refused_clients::RefusalReports;
 use crate::server::network::lanes::lane_count;
 use crate::server::network::listen::canonical;
-use crate::server::metrics::refused_clients::RefusalReports;
 use crate::server::queues::control_mailbox::{
     ControlEvent, ControlInbox, PendingQuestion, ReceivedMessage,
 };

@@ -19,6 +19,7 @@ use super::redis_client::RedisClient;
 use crate::server::auth::access::Access;
 use crate::server::auth::secrets::NodeSecrets;
 use crate::server::metrics::counters::Counters;
+use crate::server::network::sock_diag::SocketId;
 use crate::server::queues::inbox::{LaneGuard, NewClient, NewLane};
 
 /// The size of the driver's read buffer. Frames up to this size are parsed in place.
@@ -125,6 +126,10 @@ pub(in crate::server) enum Filled {
 pub(in crate::server) struct Connection {
     /// The socket, non-blocking.
     pub(in crate::server) socket: TcpStream,
+    /// How the kernel's reports name the socket.
+    pub(in crate::server) socket_id: Option<SocketId>,
+    /// Whether this is a client that does not acknowledge what it is sent.
+    pub(in crate::server) is_unresponsive: bool,
     /// The TLS state, if the connection uses TLS.
     tls: Option<Box<Tls>>,
     /// The other end.
@@ -201,6 +206,8 @@ impl Connection {
 
     fn new(link: DetachedStream, role: Role, access: Access, protocol: u16) -> Self {
         Connection {
+            socket_id: SocketId::of(&link.socket),
+            is_unresponsive: false,
             socket: TcpStream::from_std(link.socket),
             tls: link.tls,
             secret: link.secret,

@@ -489,6 +489,7 @@ impl Driver {
             Completion::CheckLane(member, check) => self.check_lane(member, check),
             Completion::Publish(publish) => self.on_queued_message(&publish),
             Completion::SecretsChanged => self.close_unauthorised(),
+            Completion::Unresponsive(verdicts) => self.on_unresponsive(&verdicts),
             Completion::Lane(lane) => self.on_new_lane(lane),
             #[cfg(feature = "http")]
             Completion::ReportGauges(reply_to) => {

@@ -13,7 +13,8 @@
 //!   their scripts.
 //! - `shared_messages` counts the messages that subscribers share, and `reported_events` drops repeated
 //!   notifications. `turn` limits how long one client is served at a time.
-//! - `revocation` closes connections whose credentials are no longer valid.
+//! - `revocation` closes connections whose credentials are no longer valid, and `vanished_clients`
+//!   those whose machine has gone.
 
 mod activity;
 mod append_deferral;
@@ -44,4 +45,5 @@ mod shared_messages;
 pub(super) mod slab;
 pub(super) mod sockets;
 mod turn;
+mod vanished_clients;
 mod waits;

@@ -156,7 +156,7 @@ impl Sockets {
         }
         let held = |it: &Connection| it.accounted_memory + it.shared_bytes();
         let holders = self.connections.iter().filter(|(_, it)| held(it) > 0);
-        let (at, connection) = holders.max_by_key(|(_, it)| held(it))?;
+        let (at, connection) = holders.max_by_key(|(_, it)| (it.is_unresponsive, held(it)))?;
         let peer = connection.socket.peer_addr();
         let peer = peer
             .map_or_else(|_| "an unknown address".to_owned(), |peer| canonical(peer).to_string());

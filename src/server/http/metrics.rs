@@ -172,7 +172,11 @@ fn requests(page: &mut Page, context: &NodeContext) {
     let help = "The most clients that this node takes.";
     page.gauge("ringdove_clients_max", help, &[(&[], context.admission.limits.clients)]);
     let help = "Clients that were refused because this node had no room for another.";
-    page.counter("ringdove_rejected_connections_total", help, &[(&[], context.admission.refused())]);
+    page.counter(
+        "ringdove_rejected_connections_total",
+        help,
+        &[(&[], context.admission.refused())],
+    );
     let waiting = context.http.waiting.load(std::sync::atomic::Ordering::Relaxed);
     let help = "Long polls and event streams that are open at this node's HTTP front.";
     page.gauge("ringdove_http_waiting_requests", help, &[(&[], waiting)]);

@@ -15,8 +15,8 @@
 //! - Long polls and streams may take half of the node's client connections (503). The unsent events
 //!   of all streams have a budget of their own, a quarter of that for bodies (smaller pages).
 //!
-//! A client that vanishes, or does not read its response, loses its connection after half a minute
-//! through TCP timeouts ([`rt::end_when_gone`]).
+//! A client that vanishes loses its connection after half a minute (`listener/vanished.rs`). So does
+//! one that does not read a response other than a stream ([`rt::end_when_gone`]).
 //!
 //! hyper parses the requests, and decides where each one ends. It refuses differing or non-numeric
 //! lengths, and a last transfer coding other than chunked. If both a length and chunks are given,
@@ -129,6 +129,7 @@ async fn serve_within(
 ) -> io::Result<()> {
     let Some(_open) = context.connections.join() else { return Ok(()) };
     let socket = stream.socket().clone();
+    let _registered = context.http.sockets.register(&socket);
     let from = socket.peer_addr().ok();
     let client = Arc::new(Connection::new(socket.clone()));
     let service = service_fn(|request| {

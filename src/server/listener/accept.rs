@@ -89,7 +89,8 @@ impl Listener {
     /// all slots, and keep members and probes out. So there the oldest of them is closed.
     async fn begin_handshake(&self, interrupt: &Interrupt) -> Slot {
         let context = &self.context;
-        let is_full = || context.clients.load(Ordering::Relaxed) >= context.admission.limits.clients;
+        let is_full =
+            || context.clients.load(Ordering::Relaxed) >= context.admission.limits.clients;
         self.handshakes.acquire(interrupt, is_full).await
     }
 

@@ -190,7 +190,9 @@ async fn greet(
     let greeting = match greet::read_frame(&mut stream).await {
         Ok((header, _)) if header.kind == Kind::Datagram => {
             if !may_be_member {
-                return refuse(stream, Refused::new(Refusal::Other, NO_MEMBER)).await.map(|()| None);
+                return refuse(stream, Refused::new(Refusal::Other, NO_MEMBER))
+                    .await
+                    .map(|()| None);
             }
             context.control.datagram_link_opened(stream);
             return Ok(None);
@@ -205,7 +207,9 @@ async fn greet(
             let words = "a connection begins with a hello";
             return refuse(stream, Refused::new(Refusal::Malformed, words)).await.map(|()| None);
         }
-        Err(why) => return refuse(stream, Refused::new(Refusal::Malformed, why)).await.map(|()| None),
+        Err(why) => {
+            return refuse(stream, Refused::new(Refusal::Malformed, why)).await.map(|()| None);
+        }
     };
     if let Purpose::Lane { from, .. } | Purpose::Control { from } = &hello.purpose {
         if !may_be_member {
@@ -231,7 +235,9 @@ async fn greet(
                     let front = ObserverFront::Native(welcome);
                     return Ok(Some((Observer { stream, access, front }, handshake)));
                 }
-                return Caller { stream, front: Front::Native, access }.refuse_as_full(context).await;
+                return Caller { stream, front: Front::Native, access }
+                    .refuse_as_full(context)
+                    .await;
             };
             // Clients that wait at the startup gate do not hold up other handshakes.
             drop(handshake);

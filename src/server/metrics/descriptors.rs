@@ -90,10 +90,13 @@ mod tests {
         );
         for limit in [100, 256, 1024, 4096] {
             for shards in [1, 4, 16] {
-                let ConnectionLimits { clients, handshakes, observers } = ConnectionLimits::of(limit, shards);
+                let ConnectionLimits { clients, handshakes, observers } =
+                    ConnectionLimits::of(limit, shards);
                 let own = reserved_descriptors(limit, shards);
                 assert!(
-                    clients > 0 && clients + handshakes + observers <= limit.saturating_sub(own).max(limit / 4)
+                    clients > 0
+                        && clients + handshakes + observers
+                            <= limit.saturating_sub(own).max(limit / 4)
                 );
             }
         }

@@ -106,7 +106,8 @@ mod tests {
 
     #[test]
     fn a_node_counts_as_full_from_a_refusal_until_it_has_had_room_for_a_while() {
-        let admission = Admission::new(ConnectionLimits { clients: 100, handshakes: 1, observers: 1 });
+        let admission =
+            Admission::new(ConnectionLimits { clients: 100, handshakes: 1, observers: 1 });
         let mut reports = RefusalReports::default();
         let mut severity = |clients, seconds| {
             reports.review(&admission, clients, Duration::from_secs(seconds)).map(|it| it.severity)

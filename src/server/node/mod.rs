@@ -42,7 +42,7 @@ use super::data::note_salvage::salvage_notes;
 use super::data::options::NodeOptions;
 use super::data::syncer::SyncMode;
 use super::data::watchdog::{self, Progress, WatchdogHandle, Watched};
-use super::listener::accept;
+use super::listener::{accept, vanished};
 use super::memory::NodeMemory;
 use super::metrics::counters::{Counters, Metrics};
 use super::metrics::descriptors::{ConnectionLimits, raise_limit};
@@ -280,8 +280,9 @@ impl Node {
         let (accept, watched) = (accept::run(tcp, Arc::clone(&context)), Arc::clone(&context));
         let name = Listener(addr).follow(Arc::clone(&context), options.advertised_name.clone());
         let secrets = async move { watched.secrets.watch().await };
+        let vanished = vanished::watch(addr, Arc::clone(&context));
         // The background tasks share one handle, so that a stop cancels all of them at once.
-        let accepting = rt::spawn(accept.or(kept_logs).or(name).or(secrets));
+        let accepting = rt::spawn(accept.or(kept_logs).or(name).or(secrets).or(vanished));
         let running = Some(Running { drivers, control, accepting, watchdog, directory, positions });
         Ok(Node {
             context,

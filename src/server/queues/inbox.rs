@@ -13,6 +13,7 @@
 //! - Sockets are limited where they are accepted.
 //! - Actor IDs to fence come every few seconds, a few hundred at a time.
 //! - A shard retires its own actor ID at most once per view.
+//! - The list of unresponsive clients changes at most once a second.
 //! - Published messages reserve their bytes first (`subscribers`).
 
 use std::io;
@@ -38,6 +39,7 @@ use crate::server::metrics::counters::Counters;
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::timings::Timings;
+use crate::server::network::unresponsive::Verdicts;
 use crate::server::requests::gathers::Parts;
 
 /// The most requests from other drivers that may be queued for this one.
@@ -104,6 +106,8 @@ pub(in crate::server) enum Completion {
     /// Report the shard's gauges. An answer also shows that the driver is responsive.
     #[cfg(feature = "http")]
     ReportGauges(async_channel::Sender<ShardGauges>),
+    /// These connections of the node do not answer now.
+    Unresponsive(Arc<Verdicts>),
     /// Accept no more requests, and drop the guard once all accepted ones are answered.
     Stop(DrainGuard),
     /// Make everything durable, then stop.

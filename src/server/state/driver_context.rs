@@ -15,9 +15,9 @@ use crate::server::data::syncer::SyncMode;
 use crate::server::data::watchdog::Progress;
 use crate::server::memory::NodeMemory;
 use crate::server::metrics::counters::Counters;
+use crate::server::metrics::refused_clients::Admission;
 use crate::server::network::links::Links;
 use crate::server::queues::control_mailbox::ControlMailbox;
-use crate::server::metrics::refused_clients::Admission;
 use crate::server::queues::inbox::Mailbox;
 use crate::server::queues::local_client::LocalClient;
 

@@ -1,7 +1,7 @@
 //! A client's machine vanishes, and no packet tells the node.
 //!
-//! TCP notices that in two ways (tcp(7)). Keepalive probes end an idle connection. They are not sent
-//! while data is unacknowledged, so such a connection ends at the limit on retransmissions. Each test
+//! Keepalive probes end an idle connection (tcp(7)). They are not sent while data is unacknowledged, so
+//! the node must end such a connection itself, long before the limit on retransmissions. Each test
 //! first brings its connection into one of these two states.
 
 use std::io::{BufRead, BufReader, Write};
@@ -121,7 +121,5 @@ fn a_client_that_vanished_with_a_response_in_flight_leaves_no_connection_behind(
         _ => Ok(()),
     });
     connected.vanish();
-    // The default limit takes a quarter of an hour. The setting belongs to the namespace.
-    connected.run_in(NODE, &["sh", "-c", "echo 3 >/proc/sys/net/ipv4/tcp_retries2"]);
     connected.wait_until_released();
 }

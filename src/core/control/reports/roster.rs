@@ -101,7 +101,9 @@ fn entry(members: &Membership, number: MemberNumber, has_quorum: impl Fn() -> bo
             number,
             addr: members.local.addr,
             is_up: true,
-            takes_writes: stores_writes && members.keys_full_until.is_none() && !refuses_clients(&members.local.notices),
+            takes_writes: stores_writes
+                && members.keys_full_until.is_none()
+                && !refuses_clients(&members.local.notices),
             serves_redis: !members.local.redis_off,
         };
     };
@@ -113,7 +115,10 @@ fn entry(members: &Membership, number: MemberNumber, has_quorum: impl Fn() -> bo
         number,
         addr: known.addr,
         is_up: known.usable() && !members.has_stalled_lane(number),
-        takes_writes: stores_writes && !known.keys_full && !is_worse_off && !refuses_clients(&known.notices),
+        takes_writes: stores_writes
+            && !known.keys_full
+            && !is_worse_off
+            && !refuses_clients(&known.notices),
         serves_redis: tells && !known.redis_off,
     }
 }

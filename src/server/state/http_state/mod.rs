@@ -3,11 +3,13 @@
 //! Not here: serving the connections (`server/http`).
 
 mod body_budget;
+mod sockets;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicUsize;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
+use self::sockets::HttpSockets;
 use crate::server::data::config::NodeConfig;
 use crate::server::data::options::NodeOptions;
 use crate::server::memory::{MemoryPart, NodeMemory};
@@ -34,6 +36,8 @@ pub(in crate::server) struct HttpState {
     pub(in crate::server) stream_budget: BodyBudget,
     /// How many long polls and streams are open.
     pub(in crate::server) waiting: Arc<AtomicUsize>,
+    /// The open connections.
+    pub(in crate::server) sockets: HttpSockets,
     /// The counts and latencies of HTTP requests.
     pub(in crate::server) timings: Timings,
     /// Asks other members for their figures.
@@ -56,6 +60,7 @@ impl HttpState {
             body_budget: BodyBudget::new(body_bytes),
             stream_budget: BodyBudget::new(body_bytes / 4),
             waiting: Arc::default(),
+            sockets: HttpSockets::default(),
             timings: Timings::default(),
             client: HttpClient::default(),
         }
