@@ -65,6 +65,8 @@ class Node:
     port: int = field(default_factory=free_port)
     # The network namespace of the node's process. Commands run in that of the caller.
     namespace: str | None = None
+    # A command that replaces itself by the node, for example to limit its memory.
+    wrapper: Sequence[str] = ()
     process: "subprocess.Popen[bytes] | None" = field(default=None, init=False)
 
     @property
@@ -120,7 +122,7 @@ def start(nodes: Iterable[Node], seeds: Iterable[Node]) -> None:
         check(node.process is None, f"{node.name} runs already")
         node.data.parent.mkdir(parents=True, exist_ok=True)
         command: list[str | Path] = ["ip", "netns", "exec", node.namespace] if node.namespace else []
-        command += [node.binary, "start", "--name", node.name, "--listen", node.address, "--seeds", addresses]
+        command += [*node.wrapper, node.binary, "start", "--name", node.name, "--listen", node.address, "--seeds", addresses]
         command += ["--data", node.data, "--pages", node.data.parent, *node.flags]
         with (node.home / f"{node.name}.log").open("a") as log:
             node.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
