@@ -1,7 +1,7 @@
 //! `status` as JSON, and as text: the health, the most serious problems, then the figures.
 
 use ringdove_protocol::wire::{
-    ClusterHealth, KeyCacheInfo, LogStats, PlacementInfo, ProgressInfo, Status, legacy,
+    ClusterHealth, KeyCacheInfo, LogStats, MemoryInfo, PlacementInfo, ProgressInfo, Status, legacy,
 };
 use serde::Serialize;
 
@@ -34,6 +34,8 @@ pub(crate) fn status_json(status: &Status, details: StatusDetails<'_>) -> String
         key_cache: Option<KeyCacheInfo>,
         #[serde(skip_serializing_if = "Option::is_none")]
         node_history_bytes: Option<u64>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        node_memory: Option<&'a MemoryInfo>,
     }
     let StatusDetails { placement, key_cache, history_bytes } = details;
     let progress = legacy::progress(status, placement);
@@ -45,6 +47,7 @@ pub(crate) fn status_json(status: &Status, details: StatusDetails<'_>) -> String
             progress,
             key_cache,
             node_history_bytes: history_bytes,
+            node_memory: placement.and_then(|it| it.node_memory.as_ref()),
         },
         placement,
     )

@@ -1,5 +1,6 @@
-//! The memory for keys. It is a cache once the cluster has switched protocols. Before that it is a
-//! limit: a node that reaches it reports that, and so do the other nodes.
+//! How a node divides its memory, and the memory for keys. That is a cache once the cluster has
+//! switched protocols. Before that it is a limit: a node that reaches it reports that, and so do the
+//! other nodes.
 
 use ringdove::client::ClientError;
 use ringdove::rt;
@@ -135,4 +136,54 @@ fn every_node_names_the_one_that_takes_no_new_keys() {
     let refused = rt::block_on(second.put(&key("another"), "v").level(Level::One).send());
     let Err(ClientError::Refused(failure)) = refused else { panic!("{refused:?}") };
     assert!(failure.lacks_key_memory() && failure.next().contains("`key-memory`"), "{failure:?}");
+}
+
+/// A single node with two shards that may use `memory` bytes.
+fn node_with(memory: u64) -> Cluster {
+    let mut cluster = Cluster::start(&[2]);
+    cluster.nodes[0].take().unwrap().stop();
+    cluster.options.memory = Some(memory);
+    cluster.start_node(0);
+    cluster.wait_until_whole();
+    cluster
+}
+
+#[test]
+fn status_and_the_metrics_show_the_use_and_the_limit_of_each_part() {
+    let cluster = node_with(256 << 20);
+    for_each_key(&mut Redis::to(cluster.addrs[0]), "SET string:# #", |_| None);
+    let client = cluster.client(0);
+    let memory = eventually("the keys are measured", || {
+        let memory = rt::block_on(client.placement()).unwrap().unwrap().node_memory.unwrap();
+        let is_measured = memory.parts["key_cache"].used > 50 * KEYS as u64;
+        is_measured.then(|| memory.clone()).ok_or(format!("{memory:?}"))
+    });
+    assert_eq!(memory.available, Some(256 << 20));
+    assert_eq!(memory.parts.values().filter_map(|part| part.limit).sum::<u64>(), 256 << 20);
+    assert!(memory.parts["log_tail"].used > 10 * KEYS as u64);
+
+    let status = Http::to(cluster.addrs[0]).ask("GET /v1/status", &[], b"").json();
+    for (name, part) in &memory.parts {
+        let limit = metric(&cluster, 0, &format!("ringdove_memory_limit_bytes{{part=\"{name}\"}}"));
+        assert_eq!(part.limit, Some(limit));
+        assert_eq!(status["node_memory"]["parts"][name]["limit"], limit);
+    }
+}
+
+#[test]
+fn a_sorted_set_whose_order_does_not_fit_refuses_ranks_and_stays_usable() {
+    // The order of one set may take a quarter of this.
+    let cluster = node_with(8 << 20);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    let name = |number: usize| format!("{number:02000}");
+    for number in 0..1_200 {
+        assert_eq!(redis.ask(&format!("ZADD board {number} {}", name(number))), Reply::Number(1));
+    }
+    let refusal = redis.ask("ZRANGE board 0 0");
+    assert!(matches!(&refusal, Reply::Error(it) if it.contains("too large")), "{refusal:?}");
+    assert_eq!(redis.ask(&format!("ZSCORE board {}", name(7))), Reply::bulk("7"));
+    for number in 0..600 {
+        assert_eq!(redis.ask(&format!("ZREM board {}", name(number))), Reply::Number(1));
+    }
+    assert_eq!(redis.ask("ZRANGE board 0 0").items(), [Reply::bulk(&name(600))]);
 }

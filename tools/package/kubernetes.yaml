@@ -149,7 +149,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources:
-            # The key cache takes half of the memory limit. Without a limit it would take half of the machine's memory.
+            # The node divides the memory limit among its parts. Without a limit it would divide the machine's memory.
             # The request equals the limit, so that a machine that is short of memory evicts other pods first.
             requests: { cpu: 500m, memory: 2Gi }
             limits: { memory: 2Gi }

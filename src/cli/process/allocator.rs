@@ -11,8 +11,11 @@ use rustix::process::{Resource, getrlimit};
 
 /// The variables with which mimalloc reserves little at a time, and makes only the used part
 /// writable.
-const SMALL_ARENAS: [(&str, &str); 2] =
-    [("MIMALLOC_ARENA_RESERVE", "65536KiB"), ("MIMALLOC_ARENA_EAGER_COMMIT", "0")];
+const SMALL_ARENAS: [(&str, &str); 3] = [
+    ("MIMALLOC_ARENA_RESERVE", "65536KiB"),
+    ("MIMALLOC_ARENA_EAGER_COMMIT", "0"),
+    ("MIMALLOC_PAGE_COMMIT_ON_DEMAND", "1"),
+];
 
 /// Under `ulimit -d` or `ulimit -v`, runs this program again with small arenas.
 ///

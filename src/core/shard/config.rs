@@ -58,6 +58,11 @@ pub struct ShardConfig {
     /// refused.
     pub key_memory_max: u64,
 
+    /// The memory for the orders of sorted sets, apart from the one that was used last.
+    pub orders_bytes_max: u64,
+    /// A command is refused if the order of its sorted set would take more memory than this.
+    pub order_bytes_max: u64,
+
     /// A warning is logged when a key gets more values than this.
     pub siblings_warn: usize,
     /// Client writes that would leave a key with more values than this are refused.
@@ -98,6 +103,10 @@ pub struct ShardConfig {
     /// oldest slots are trimmed, and a replica that lacks one of their deletes is sent the slot's
     /// full key list.
     pub delete_log_max: u64,
+    /// The same limit in bytes of memory, which matters with long keys or on a small node.
+    pub delete_log_bytes_max: u64,
+    /// The shard's share of the memory for data that is being copied to and from peers.
+    pub copy_bytes_max: u64,
     /// The most slots that are copied at a time.
     pub asks_max: usize,
     /// The copying of a slot is put off until a later round if its source is silent for this long.
@@ -176,6 +185,8 @@ impl Default for ShardConfig {
             operation_bytes_max: 8 << 20,
             hint_bytes_max: 1 << 30,
             key_memory_max: u64::MAX,
+            orders_bytes_max: 320 << 20,
+            order_bytes_max: u64::MAX,
             hints_in_flight_max: 4_096,
             hint_timeout: Duration::from_secs(5),
             hint_retry: Duration::from_secs(1),
@@ -185,6 +196,8 @@ impl Default for ShardConfig {
             transition_interval: Duration::from_millis(200),
             clocks_max: 1_024,
             delete_log_max: 1 << 18,
+            delete_log_bytes_max: 64 << 20,
+            copy_bytes_max: 256 << 20,
             asks_max: 1_024,
             slow_peer_factor: 16,
             offer_bytes_min: 4 << 10,

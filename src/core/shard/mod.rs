@@ -62,6 +62,7 @@ mod hints;
 mod in_flight;
 mod keys;
 mod local_replica;
+mod memory;
 mod metrics;
 mod put;
 mod quorum;
@@ -109,6 +110,7 @@ pub use event::{BatchOrigin, Effect, Event, FeedPart, Gathered, Now, Origin};
 pub use feed::merge_changes;
 pub use in_flight::send_buffer::{SendBuffer, To};
 pub use keys::{merge_pages, merge_sorted_pages};
+pub use memory::{Budget, CopyBudgets, Reservation, ShardMemory};
 pub use metrics::Metrics;
 
 ringdove_protocol::released_names!(shard);
@@ -329,7 +331,7 @@ impl Shard {
             round,
             hints,
             pull,
-            self.anti_entropy.next_trim(),
+            self.anti_entropy.next_trim(&self.core),
             self.core.offers.next_deadline(),
             self.scrub.next_deadline(),
             look,

@@ -61,9 +61,19 @@ pub struct Order {
     /// No chunk is empty.
     chunks: Vec<Vec<Item>>,
     scores: BTreeMap<Bytes, Score>,
+    /// The total length of the members' names.
+    name_bytes: u64,
 }
 
 impl Order {
+    /// The approximate memory of a member besides its name.
+    pub const MEMBER_BYTES: u64 = 150;
+
+    /// The approximate memory of the order, in bytes.
+    pub fn memory(&self) -> u64 {
+        self.len() as u64 * Self::MEMBER_BYTES + self.name_bytes
+    }
+
     /// The number of members.
     pub fn len(&self) -> usize {
         self.scores.len()
@@ -99,10 +109,12 @@ impl Order {
             let (chunk, at) = self.find(|item| (item.0, &item.1[..]) < (old, member));
             self.chunks[chunk].remove(at);
             self.merge_small(chunk);
+            self.name_bytes -= member.len() as u64;
         }
         let Some(score) = score else { return };
         let item = (score, Bytes::copy_from_slice(member));
         self.scores.insert(item.1.clone(), score);
+        self.name_bytes += member.len() as u64;
         let (chunk, at) = match (self.find(|other| *other < item), self.chunks.last()) {
             (_, None) => return self.chunks.push(vec![item]),
             ((chunk, _), Some(last)) if chunk == self.chunks.len() => (chunk - 1, last.len()),
@@ -129,7 +141,8 @@ impl Order {
 
     /// Frees about this many members of an order that is not used any more.
     pub fn dismantle(&mut self, members: usize) {
-        (0..members).map_while(|_| self.scores.pop_last()).for_each(drop);
+        let freed = (0..members).map_while(|_| self.scores.pop_last());
+        self.name_bytes -= freed.map(|(name, _)| name.len() as u64).sum::<u64>();
         self.chunks.truncate(self.chunks.len().saturating_sub(members.div_ceil(CHUNK_MAX / 4)));
     }
 

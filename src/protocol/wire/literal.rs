@@ -84,7 +84,14 @@ literals! {
         zone_changes: Vec<super::ZoneChange>,
         copy_rate: Option<u64>,
         progress: Option<super::ProgressInfo>,
+        node_memory: Option<super::MemoryInfo>,
     }
+    MemoryInfo {
+        available: Option<u64>,
+        resident: u64,
+        parts: std::collections::BTreeMap<String, super::MemoryUse>,
+    }
+    MemoryUse { used: u64, limit: Option<u64> }
     PlanWarning { code: String, text: String }
     ProgressInfo {
         rebalancing: Option<super::RebalancingInfo>,

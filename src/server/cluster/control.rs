@@ -582,7 +582,11 @@ impl ControlLoop {
                 self.plan(origin, &set, respond);
             }
             ClusterRequest::Placement => {
-                let answer = ClusterAnswer::Placement(self.control.placement());
+                let mut placement = self.control.placement();
+                if let Some(placement) = &mut placement {
+                    placement.node_memory = Some(self.context.memory.info());
+                }
+                let answer = ClusterAnswer::Placement(placement);
                 self.reply(origin, Response::ClusterAnswer(answer));
             }
             ClusterRequest::KeyCache => {

@@ -10,7 +10,8 @@ use std::sync::Arc;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 
-const STACK_BYTES: usize = 256 << 10;
+/// The stack of a thread that only does I/O. A whole stack counts against `ulimit -d` and `ulimit -v`.
+pub(super) const STACK_BYTES: usize = 256 << 10;
 
 /// The driver's handle to the threads. They end when it is dropped and the queue is empty.
 pub(in crate::server) struct Pool<J> {

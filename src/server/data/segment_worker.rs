@@ -37,7 +37,10 @@ impl SegmentWorker {
     ) -> io::Result<Self> {
         let (jobs, jobs_in) = bounded::<SegmentJob>(1);
         let work = move || jobs_in.into_iter().map(SegmentJob::run).for_each(done);
-        let thread = std::thread::Builder::new().name(name).spawn(work)?;
+        let thread = std::thread::Builder::new()
+            .name(name)
+            .stack_size(super::pool::STACK_BYTES)
+            .spawn(work)?;
         Ok(SegmentWorker { jobs, thread, retry_at: None, failures: 0 })
     }
 

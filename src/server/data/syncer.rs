@@ -100,7 +100,10 @@ impl Syncer {
         let queue = Arc::new(JobQueue { state, changed: Condvar::new() });
         let shared = Arc::clone(&queue);
         let work = move || work(&shared, mode.interval(), &observers, done);
-        let thread = std::thread::Builder::new().name(name).spawn(work)?;
+        let thread = std::thread::Builder::new()
+            .name(name)
+            .stack_size(super::pool::STACK_BYTES)
+            .spawn(work)?;
         Ok(Syncer { queue, thread })
     }
 

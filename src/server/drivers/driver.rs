@@ -36,13 +36,14 @@ use super::batches::Batches;
 use super::connection::{BUFFER_BYTES, Connection};
 use super::index_writer::IndexWriter;
 use super::log_appender::LogAppender;
+use super::memory_use::MemoryMeter;
 use super::reported_events::ReportedEvents;
 use super::sockets::Sockets;
 use super::turn::Turn;
 use crate::server::data::journal_file;
 use crate::server::data::pool::Pool;
 use crate::server::data::upkeep_file::UpkeepFile;
-use crate::server::memory::{MeasuredUse, MemoryPart};
+use crate::server::memory::MemoryPart;
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::hot_keys::Sampler;
@@ -91,7 +92,7 @@ pub(in crate::server) struct Driver {
     inbox: Inbox,
     log: LogAppender,
     upkeep: UpkeepFile,
-    memory_use: MeasuredUse,
+    memory_meter: MemoryMeter,
     pub(super) index: IndexWriter,
     readers: Pool<ReadJob>,
     /// The reads of copies and of the scrub have their own queue, so that no client's waits in it.
@@ -139,6 +140,7 @@ impl Driver {
     ) -> io::Result<Self> {
         let shards = config.shards;
         store.keep_tail(context.memory.per_shard(MemoryPart::LogTail) as usize);
+        store.limit_unsaved_memory(context.memory.per_shard(MemoryPart::UnsavedIndex));
         store.set_may_block(false);
         store.share_disk(shards);
         let log = LogAppender::start(context.clone(), store.end())?;
@@ -155,6 +157,7 @@ impl Driver {
         let readers = Pool::new(format!("read-{}", context.number), READERS_MAX, read);
         let mut shard = Shard::new(store, config);
         shard.share_clock(context.stamps.clone());
+        shard.share_copy_budgets(context.memory.copies.clone());
         shard.set_command_runner(Box::new(resp::Runner::new(rand::random())));
         journal_file::restore(&context.data, context.number, &mut shard);
         let upkeep =
@@ -180,7 +183,7 @@ impl Driver {
             inbox,
             log,
             upkeep,
-            memory_use: MeasuredUse::of(&context.memory),
+            memory_meter: MemoryMeter::new(&context.memory),
             index: IndexWriter::new(&context),
             readers,
             background_readers,
@@ -243,7 +246,7 @@ impl Driver {
     }
 
     fn publish_stats(&mut self) {
-        self.memory_use.set(MemoryPart::KeyCache, self.shard.store().memory());
+        self.memory_meter.tend(&mut self.shard, self.now.elapsed);
         let (hints, copied, log) = (self.shard.hints(), self.shard.copied(), self.shard.log());
         self.inbox.publish_stats(ShardStats {
             hints,

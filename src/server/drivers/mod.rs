@@ -32,6 +32,7 @@ mod lane_replacement;
 mod load_shedding;
 pub(super) mod log_appender;
 pub(super) mod members;
+mod memory_use;
 pub(super) mod redis;
 mod redis_batches;
 mod redis_broker;

@@ -47,7 +47,7 @@ fn node_stats(context: &DriverContext, uptime: Duration) -> NodeStats {
     };
     NodeStats {
         uptime,
-        memory: process::resident_bytes(),
+        memory: process::measure().resident,
         clients: context.clients.load(Ordering::Relaxed) as u64,
         clients_max: context.admission.limits.clients as u64,
         refused_clients: context.admission.refused(),

@@ -12,8 +12,8 @@ use ringdove_core::storage::{free_bytes, key_file_bytes};
 use ringdove_io::rt;
 use ringdove_protocol::wire::gossip::DiskState;
 use ringdove_protocol::wire::{
-    Answer, ClusterHealth, Finding, HintStats, LogStats, MemberInfo, MetricLabel, Question,
-    RecoveryState, RequestOutcome, Response, Status,
+    Answer, ClusterHealth, Finding, HintStats, LogStats, MemberInfo, MemoryInfo, MetricLabel,
+    Question, RecoveryState, RequestOutcome, Response, Status,
 };
 
 use super::health::shard_gauges;
@@ -21,7 +21,7 @@ use crate::http::exposition::{CONTENT_TYPE, Labels, Page};
 use crate::http::problem::Problem;
 use crate::http::{FullResponse, respond};
 use crate::server::cluster::redis_notices;
-use crate::server::memory::{MemoryPart, NodeMemory};
+use crate::server::memory::NodeMemory;
 use crate::server::metrics::counters::Metrics;
 use crate::server::metrics::dropped_log_lines::dropped_log_lines;
 use crate::server::metrics::gauges::ShardGauges;
@@ -443,15 +443,17 @@ fn clocks(page: &mut Page, context: &NodeContext, members: &[MemberInfo]) {
 
 /// The problems that this node has found in itself.
 fn memory(page: &mut Page, memory: &NodeMemory) {
+    let MemoryInfo { available, resident, parts, .. } = memory.info();
     let help = "The memory that this node may use.";
-    page.gauge("ringdove_memory_available_bytes", help, &known(memory.total));
-    let labels = MemoryPart::ALL.map(|part| [("part", part.name())]);
-    let parts = || labels.iter().zip(MemoryPart::ALL.map(|part| memory.of(part)));
-    let used = Vec::from_iter(parts().map(|(labels, budget)| (&labels[..], budget.used())));
+    page.gauge("ringdove_memory_available_bytes", help, &known(available));
+    let help = "The resident set of this node's process.";
+    page.gauge("ringdove_memory_resident_bytes", help, &known(Some(resident)));
+    let parts = Vec::from_iter(parts.iter().map(|(name, it)| ([("part", name.as_str())], it)));
+    let used = Vec::from_iter(parts.iter().map(|(labels, it)| (&labels[..], it.used)));
     page.gauge("ringdove_memory_used_bytes", "The memory that each part takes.", &used);
-    let limits = parts().map(|(labels, budget)| (&labels[..], budget.limit()));
-    let limits = Vec::from_iter(limits.filter(|(_, limit)| *limit < u64::MAX));
-    page.gauge("ringdove_memory_limit_bytes", "The memory that each part may take.", &limits);
+    let limits = parts.iter().filter_map(|(labels, it)| Some((&labels[..], it.limit?)));
+    let help = "The memory that each part may take.";
+    page.gauge("ringdove_memory_limit_bytes", help, &Vec::from_iter(limits));
 }
 
 fn notices(page: &mut Page, context: &NodeContext) {

@@ -5,14 +5,15 @@
 //!
 //! Not here: what a part does at its limit, which its owner decides.
 
-mod budget;
 pub(super) mod cgroup;
 pub(super) mod process;
 mod table;
 
 use std::sync::Arc;
 
-pub(super) use budget::{Budget, Reservation};
+use ringdove_core::shard::CopyBudgets;
+pub(super) use ringdove_core::shard::{Budget, Reservation};
+use ringdove_protocol::wire::{MemoryInfo, literal};
 pub(super) use table::MemoryPart;
 use table::MemorySettings;
 
@@ -24,20 +25,30 @@ use super::data::options::NodeOptions;
 pub(super) struct NodeMemory {
     /// The memory that the node may use, if the system says.
     pub(super) total: Option<u64>,
-    shards: u16,
+    pub(super) shards: u16,
     /// In the order of [`MemoryPart::ALL`].
     budgets: [Arc<Budget>; MemoryPart::ALL.len()],
+    /// The part of the key cache's use that cannot be evicted. Its limit is also that of the order of
+    /// one sorted set.
+    pub(super) resident_keys: Arc<Budget>,
+    /// Keeps the shards within the limit of [`MemoryPart::Copies`].
+    pub(super) copies: CopyBudgets,
 }
 
 impl NodeMemory {
+    /// What the threads, buffers and tables of a shard take.
+    pub(super) const SHARD_BYTES: u64 = table::SHARD_BYTES;
+
     /// Divides the memory of a node by the table.
     pub(super) fn divide(config: &NodeConfig, options: &NodeOptions, shards: u16) -> Self {
         // `Limits` is released with plain numbers, so its defaults stand for "not set".
         let limits = config.limits;
         let defaults = Limits::default();
         let changed = |bytes: u64, default: u64| (bytes != default).then_some(bytes);
+        let total = options.memory.or_else(process::available_bytes);
         let settings = MemorySettings {
-            total: options.memory.or_else(process::available_bytes),
+            total,
+            counts_reserved: total == process::reservable_bytes(),
             shards,
             key_memory: config.key_memory,
             request_bytes: options
@@ -46,7 +57,30 @@ impl NodeMemory {
             hint_bytes: options.hint_bytes.or(changed(limits.hint_bytes, defaults.hint_bytes)),
         };
         let budgets = MemoryPart::ALL.map(|part| Budget::new(settings.limit(part)));
-        NodeMemory { total: settings.total, shards, budgets }
+        if let Some(warning) = settings.warning() {
+            log::warn!("{warning}");
+        }
+        NodeMemory {
+            total: settings.total,
+            shards,
+            budgets,
+            resident_keys: Budget::new(settings.resident_keys_limit()),
+            copies: CopyBudgets::new(settings.limit(MemoryPart::Copies)),
+        }
+    }
+
+    /// The use and the limit of each part, for `status` and the metrics.
+    pub(super) fn info(&self) -> MemoryInfo {
+        let process = process::measure();
+        let of_part = |part: MemoryPart| {
+            let budget = self.of(part);
+            let program = if part == MemoryPart::Fixed { process.program } else { 0 };
+            let limit = Some(budget.limit()).filter(|limit| *limit < u64::MAX);
+            let used = budget.used() + program;
+            (part.name().to_owned(), literal::MemoryUse { used, limit }.build())
+        };
+        let parts = MemoryPart::ALL.into_iter().map(of_part).collect();
+        literal::MemoryInfo { available: self.total, resident: process.resident, parts }.build()
     }
 
     /// The budget of a part, which all shards share.

@@ -12,15 +12,25 @@ use super::cgroup;
 /// when the system does not say.
 pub(in crate::server) fn available_bytes() -> Option<u64> {
     let machine = read(Path::new("/proc/meminfo")).and_then(|text| in_bytes(&text, "MemTotal:"));
-    // Beyond `ulimit -v` and `ulimit -d` an allocation fails, which ends the process.
-    let [address_space, data] = [Resource::As, Resource::Data].map(|it| getrlimit(it).current);
-    [machine, cgroup::memory_limit(&read), address_space, data].into_iter().flatten().min()
+    [machine, cgroup::memory_limit(&read), reservable_bytes()].into_iter().flatten().min()
 }
 
-/// The memory that this process uses. 0 when the system does not say.
-pub(in crate::server) fn resident_bytes() -> u64 {
+/// The lower of `ulimit -v` and `ulimit -d`. Beyond it an allocation fails, which ends the process.
+pub(in crate::server) fn reservable_bytes() -> Option<u64> {
+    [Resource::As, Resource::Data].into_iter().filter_map(|it| getrlimit(it).current).min()
+}
+
+/// The memory that this process uses, in bytes. Each figure is 0 when the system does not say.
+pub(in crate::server) struct ProcessMemory {
+    pub(in crate::server) resident: u64,
+    /// The part of it that is the code and the constants of the program.
+    pub(in crate::server) program: u64,
+}
+
+pub(in crate::server) fn measure() -> ProcessMemory {
     let text = read(Path::new("/proc/self/status")).unwrap_or_default();
-    in_bytes(&text, "VmRSS:").unwrap_or_default()
+    let figure = |name| in_bytes(&text, name).unwrap_or_default();
+    ProcessMemory { resident: figure("VmRSS:"), program: figure("RssFile:") }
 }
 
 /// The text of a kernel file. It is decoded lossily, so that one name that is not UTF-8 does not

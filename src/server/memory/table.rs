@@ -1,12 +1,18 @@
 //! The table that divides a node's memory among its parts. `limits.md` shows it to users.
 //!
-//! Invariant: from [`SMALLEST_NODE`] up, the default limits add up to at most three quarters of the
-//! node's memory. The last quarter is for what does not grow with the load, such as code, stacks and
-//! the ring, and for what the allocator keeps.
+//! Invariant: the default limits add up to at most the node's memory. At least a quarter is for what
+//! does not grow with the load, and for what the allocator keeps.
 
 const MIB: u64 = 1 << 20;
 /// The least memory for which the table is made. A smaller node gets the same proportions.
 const SMALLEST_NODE: u64 = 256 * MIB;
+
+/// What the threads, buffers and tables of a shard take, with its own pages in the allocator.
+pub(super) const SHARD_BYTES: u64 = 2 * MIB;
+/// What a shard reserves besides, mostly for stacks. It counts only against `ulimit -d` and `-v`.
+const SHARD_RESERVED_BYTES: u64 = 3 * MIB;
+/// What the program and the state of all slots take.
+const NODE_BYTES: u64 = 32 * MIB;
 
 /// Something in a node whose memory can grow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,8 +35,10 @@ pub(in crate::server) enum MemoryPart {
     Journals,
     /// The names of deleted keys, for replicas that missed a delete.
     DeleteLog,
-    /// The data that anti-entropy, rebalancing and compaction are moving.
+    /// The large frames that anti-entropy, rebalancing and hints are moving.
     Copies,
+    /// What does not grow with the load: the program, its threads, and the state of the slots.
+    Fixed,
 }
 
 /// How the default limit of a part follows from the node's memory.
@@ -44,7 +52,7 @@ struct Share {
 }
 
 impl MemoryPart {
-    pub(in crate::server) const ALL: [MemoryPart; 10] = [
+    pub(in crate::server) const ALL: [MemoryPart; 11] = [
         MemoryPart::KeyCache,
         MemoryPart::UnsavedIndex,
         MemoryPart::LogTail,
@@ -55,6 +63,7 @@ impl MemoryPart {
         MemoryPart::Journals,
         MemoryPart::DeleteLog,
         MemoryPart::Copies,
+        MemoryPart::Fixed,
     ];
 
     /// The name in `status` and in the metrics.
@@ -70,13 +79,14 @@ impl MemoryPart {
             MemoryPart::Journals => "journals",
             MemoryPart::DeleteLog => "delete_log",
             MemoryPart::Copies => "copies",
+            MemoryPart::Fixed => "fixed",
         }
     }
 
-    /// `None` for the key cache, which gets what the others leave.
+    /// `None` for the two parts that have rules of their own.
     fn share(self) -> Option<Share> {
         let share = match self {
-            MemoryPart::KeyCache => return None,
+            MemoryPart::KeyCache | MemoryPart::Fixed => return None,
             MemoryPart::UnsavedIndex => Share { divisor: 16, least: 0, most: u64::MAX },
             MemoryPart::LogTail => Share { divisor: 64, least: 0, most: 32 * MIB },
             MemoryPart::Requests => Share { divisor: 16, least: 32 * MIB, most: 256 * MIB },
@@ -84,7 +94,7 @@ impl MemoryPart {
             MemoryPart::Lanes => Share { divisor: 16, least: 40 * MIB, most: 256 * MIB },
             MemoryPart::Hints => Share { divisor: 16, least: 0, most: 1024 * MIB },
             MemoryPart::Journals => Share { divisor: 64, least: 0, most: 16 * MIB },
-            MemoryPart::DeleteLog => Share { divisor: 64, least: 0, most: 32 * MIB },
+            MemoryPart::DeleteLog => Share { divisor: 64, least: 0, most: 64 * MIB },
             MemoryPart::Copies => Share { divisor: 32, least: 16 * MIB, most: 256 * MIB },
         };
         Some(share)
@@ -96,6 +106,8 @@ impl MemoryPart {
 pub(super) struct MemorySettings {
     /// The memory that the node may use, if the system says.
     pub(super) total: Option<u64>,
+    /// Whether memory that is reserved and not used counts against `total`.
+    pub(super) counts_reserved: bool,
     pub(super) shards: u16,
     pub(super) key_memory: Option<u64>,
     pub(super) request_bytes: Option<u64>,
@@ -111,6 +123,48 @@ impl MemorySettings {
         }
     }
 
+    /// The limit on what grows with the keys and cannot be evicted. On a small node it may exceed the
+    /// key cache, because the other parts are rarely all full.
+    pub(super) fn resident_keys_limit(&self) -> u64 {
+        self.limit(MemoryPart::KeyCache).max(self.total.map_or(u64::MAX, |total| total / 4))
+    }
+
+    /// What an operator should know if the limits do not fit the node.
+    pub(super) fn warning(&self) -> Option<String> {
+        let total = self.total?;
+        let limits = MemoryPart::ALL.map(|part| self.limit(part));
+        let sum = limits.into_iter().fold(0, u64::saturating_add);
+        if sum > total {
+            return Some(format!(
+                "the limits on memory add up to {} MiB, but the node has {} MiB, so a high load or \
+                 an outage can make it run out; remove or lower `key-memory`, `request-bytes` and \
+                 `hint-bytes` in its configuration, or give it more memory",
+                sum.div_ceil(MIB),
+                total / MIB
+            ));
+        }
+        (self.fixed_need() > total / 4 * 3).then(|| {
+            format!(
+                "{} shards take about {} MiB before any load, but the node has only {} MiB; give it \
+                 more memory, or replace it by a node with fewer `--shards`",
+                self.shards,
+                self.fixed_need() / MIB,
+                total / MIB
+            )
+        })
+    }
+
+    /// What the node takes without a load.
+    fn fixed_need(&self) -> u64 {
+        let reserved = if self.counts_reserved { SHARD_RESERVED_BYTES } else { 0 };
+        NODE_BYTES + u64::from(self.shards) * (SHARD_BYTES + reserved)
+    }
+
+    /// A quarter of the node's memory, or more if it has many shards.
+    fn default_fixed(&self, total: u64) -> u64 {
+        self.fixed_need().clamp(total / 4, total / 4 * 3)
+    }
+
     fn setting(&self, part: MemoryPart) -> Option<u64> {
         match part {
             MemoryPart::KeyCache => self.key_memory,
@@ -121,24 +175,31 @@ impl MemorySettings {
             | MemoryPart::Lanes
             | MemoryPart::Journals
             | MemoryPart::DeleteLog
-            | MemoryPart::Copies => None,
+            | MemoryPart::Copies
+            | MemoryPart::Fixed => None,
         }
     }
 
     fn default_limit(&self, part: MemoryPart) -> u64 {
-        let Some(share) = part.share() else { return self.default_key_cache() };
+        let Some(share) = part.share() else {
+            return self.total.map_or(u64::MAX, |total| match part {
+                MemoryPart::Fixed => self.default_fixed(total),
+                _ => self.default_key_cache(total),
+            });
+        };
         let most = share.most.saturating_mul(self.shards.into());
         let Some(total) = self.total else { return most };
-        let least = share.least * total.min(SMALLEST_NODE) / SMALLEST_NODE;
-        (total / share.divisor).max(least).min(most)
+        // With many shards the parts get the limits of a smaller node.
+        let size = (total - self.default_fixed(total)) / 3 * 4;
+        let least = share.least * size.min(SMALLEST_NODE) / SMALLEST_NODE;
+        (size / share.divisor).max(least).min(most)
     }
 
     /// What the defaults of the other parts leave, and at most half of the node's memory.
-    fn default_key_cache(&self) -> u64 {
-        let Some(total) = self.total else { return u64::MAX };
+    fn default_key_cache(&self, total: u64) -> u64 {
         let others = MemoryPart::ALL.into_iter().filter(|part| *part != MemoryPart::KeyCache);
         let taken: u64 = others.map(|part| self.default_limit(part)).sum();
-        (total / 4 * 3).saturating_sub(taken).min(total / 2)
+        total.saturating_sub(taken).min(total / 2)
     }
 }
 
@@ -148,17 +209,24 @@ mod tests {
 
     fn defaults(total: u64, shards: u16) -> MemorySettings {
         let total = Some(total);
-        MemorySettings { total, shards, key_memory: None, request_bytes: None, hint_bytes: None }
+        MemorySettings {
+            total,
+            counts_reserved: false,
+            shards,
+            key_memory: None,
+            request_bytes: None,
+            hint_bytes: None,
+        }
     }
 
     #[test]
-    fn the_defaults_leave_a_quarter_free_at_any_size() {
+    fn the_defaults_fit_a_node_of_any_size() {
         for total in (2..200).map(|step| step * step * 16 * MIB) {
             for shards in [1, 4, 64] {
                 let settings = defaults(total, shards);
                 let limits = MemoryPart::ALL.map(|part| settings.limit(part));
-                assert!(limits.iter().sum::<u64>() <= total / 4 * 3, "{settings:?}");
-                assert!(limits.iter().all(|limit| *limit >= total.min(SMALLEST_NODE) / 64));
+                assert!(limits.iter().sum::<u64>() <= total, "{settings:?}");
+                assert!(limits.iter().all(|limit| *limit >= MIB / 4));
             }
         }
     }
@@ -169,6 +237,35 @@ mod tests {
         assert_eq!(settings.limit(MemoryPart::KeyCache), 8 << 30);
         assert_eq!(settings.limit(MemoryPart::Requests), 256 * MIB);
         assert_eq!(settings.limit(MemoryPart::Hints), 1 << 30);
+    }
+
+    #[test]
+    fn the_manual_has_the_defaults() {
+        let manual = include_str!("../../docs/limits.md");
+        let nodes = [defaults(256 * MIB, 1), defaults(2 << 30, 4), defaults(16 << 30, 1)];
+        for part in MemoryPart::ALL {
+            let limits = nodes.map(|node| (node.limit(part) / MIB).to_string()).join(" | ");
+            let front = format!("| `{}` |", part.name());
+            let row = manual.lines().find(|line| line.starts_with(&front));
+            assert!(
+                row.is_some_and(|row| row.contains(&format!("| {limits} |"))),
+                "{front} {limits}"
+            );
+        }
+    }
+
+    #[test]
+    fn settings_that_do_not_fit_get_a_warning() {
+        let plain = defaults(512 * MIB, 2);
+        assert_eq!(plain.warning(), None);
+        let smaller = MemorySettings { key_memory: Some(MIB), ..plain };
+        assert_eq!(MemorySettings { hint_bytes: Some(32 * MIB), ..smaller }.warning(), None);
+        let warning = MemorySettings { hint_bytes: Some(1 << 30), ..plain }.warning();
+        assert!(warning.is_some_and(|it| it.contains("add up to 2528 MiB, but the node has 512")));
+        let many_shards = defaults(256 * MIB, 64);
+        assert_eq!(many_shards.warning(), None);
+        let warning = MemorySettings { counts_reserved: true, ..many_shards }.warning();
+        assert!(warning.is_some_and(|it| it.starts_with("64 shards take about 352 MiB")));
     }
 
     #[test]

@@ -97,6 +97,13 @@ pub(super) fn spawn_drivers(
             request_bytes_max: context.memory.per_shard(MemoryPart::Requests),
             hint_bytes_max: context.memory.per_shard(MemoryPart::Hints),
             key_memory_max: context.memory.per_shard(MemoryPart::KeyCache),
+            orders_bytes_max: defaults
+                .orders_bytes_max
+                .min(context.memory.per_shard(MemoryPart::KeyCache) / 2),
+            order_bytes_max: context.memory.resident_keys.limit(),
+            journal_bytes_max: context.memory.per_shard(MemoryPart::Journals),
+            delete_log_bytes_max: context.memory.per_shard(MemoryPart::DeleteLog),
+            copy_bytes_max: context.memory.per_shard(MemoryPart::Copies),
             timeout_default: default_timeout.unwrap_or(defaults.timeout_default),
             ..defaults
         };

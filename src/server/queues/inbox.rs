@@ -252,7 +252,8 @@ pub(in crate::server) struct Inbox {
 
 /// An inbox whose driver is woken by `waker`, and the mailbox that leads to it.
 pub(in crate::server) fn inbox(waker: mio::Waker, counters: Arc<Counters>) -> (Mailbox, Inbox) {
-    let (requests, requests_in) = crossbeam_channel::bounded(MAX_QUEUED_REQUESTS);
+    // A bounded channel would allocate all its places at once, which is over 2 MiB for each shard.
+    let (requests, requests_in) = crossbeam_channel::unbounded();
     let (completions, completions_in) = crossbeam_channel::unbounded();
     let woken = AtomicBool::new(false);
     let (view, stats) = (Mutex::default(), Mutex::default());
@@ -280,7 +281,8 @@ impl Mailbox {
     /// Hands over a client's request. Returns `false` if the queue is full.
     #[must_use]
     pub(in crate::server) fn request(&self, origin: Origin, frame: Frame<Request>) -> bool {
-        let taken = self.requests.try_send((origin, frame)).is_ok();
+        let taken = self.requests.len() < MAX_QUEUED_REQUESTS
+            && self.requests.send((origin, frame)).is_ok();
         if taken {
             self.wake();
         }

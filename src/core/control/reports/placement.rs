@@ -42,6 +42,7 @@ impl Control {
                 zones: counts.into_iter().map(zone).collect(),
                 zone_changes: ring.placement.next_zones.iter().filter_map(change).collect(),
                 progress: Some(super::copying::progress(&self.core, members, &self.problems())),
+                node_memory: None,
             }
             .build(),
         )

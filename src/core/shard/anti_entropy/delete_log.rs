@@ -43,6 +43,19 @@ pub(in crate::shard) struct PeerClocks {
     by_slot: BTreeMap<Slot, Vec<(MemberNumber, DotSet)>>,
 }
 
+/// Whether deletes are trimmed although a replica may lack them. That goes on until the log has half of
+/// its memory, which leaves room for the deletes until the next round.
+fn is_too_long(core: &Core) -> bool {
+    core.store.delete_count() > core.config.delete_log_max
+        || core.store.delete_log_memory() > core.config.delete_log_bytes_max / 2
+}
+
+/// Whether deletes come so fast that trimming cannot wait for the next round.
+#[inline]
+fn must_trim_now(core: &Core) -> bool {
+    core.store.delete_log_memory() > core.config.delete_log_bytes_max && core.disk_takes_marks()
+}
+
 impl AntiEntropy {
     /// Notes a peer's clock of a slot, if the slot has deletes to trim.
     pub(in crate::shard) fn note_peer_clock(
@@ -99,14 +112,18 @@ impl AntiEntropy {
         self.trim_deletes(core);
     }
 
-    /// When the next step of trimming is due, if a pass is in progress.
-    pub(in crate::shard) fn next_trim(&self) -> Option<Duration> {
-        self.trim_pass.map(|pass| pass.due)
+    /// When the next step of trimming is due, if any is.
+    pub(in crate::shard) fn next_trim(&self, core: &Core) -> Option<Duration> {
+        let at_once = || must_trim_now(core).then_some(core.now.elapsed);
+        self.trim_pass.map(|pass| pass.due).or_else(at_once)
     }
 
     /// Takes the next step of trimming, if one is due.
     pub(in crate::shard) fn trim_deletes(&mut self, core: &mut Core) {
         let now = core.now.elapsed;
+        if must_trim_now(core) {
+            self.trim_pass.get_or_insert(TrimPass { due: now, from: None });
+        }
         let Some(TrimPass { mut from, .. }) = self.trim_pass.take_if(|pass| pass.due <= now) else {
             return;
         };
@@ -122,9 +139,7 @@ impl AntiEntropy {
                 (Some(slot), _) => (slot, self.low_water_mark(core, slot)),
                 // While a replica is away, the log would grow without bound. Trimming early is
                 // safe, and only costs that replica a full key list.
-                (None, Some(slot)) if core.store.delete_count() > core.config.delete_log_max => {
-                    (slot, core.store.clock(slot).clone())
-                }
+                (None, Some(slot)) if is_too_long(core) => (slot, core.store.clock(slot).clone()),
                 (None, _) => return,
             };
             let trimmed = self.trim(core, slot, &low, left);

@@ -18,9 +18,9 @@ use super::AntiEntropy;
 use super::exchange::Exchange;
 use crate::shard::core::Core;
 use crate::shard::flow_control::copy_flow::CopiedBytes;
-use crate::shard::flow_control::window::Window;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::in_flight::waiting::Waiting;
+use crate::shard::memory::Reservation;
 use crate::shard::replies::Head;
 
 /// Comparisons that nothing waits for rest this many times as long as they took, up to the maximum.
@@ -40,6 +40,8 @@ struct Download {
     received: u32,
     /// The pieces so far, by their offsets.
     pieces: BTreeMap<u32, Bytes>,
+    /// Counts the whole frame from its first piece on, so that a download that has begun can end.
+    memory: Reservation,
 }
 
 /// A frame that waits for its next piece to be requested.
@@ -87,14 +89,33 @@ impl Downloads {
 
     /// The first turn whose source can be asked for more. A slow source must not hold up the others, so
     /// the pages of different sources share the window.
-    pub(super) fn next_turn(&self, window: &Window) -> Option<Turn> {
+    pub(super) fn next_turn(&self, core: &Core) -> Option<Turn> {
+        let window = &core.copying.window;
         let is_page =
             |id| self.open.get(id).is_some_and(|it| it.offer.content == OfferContent::Page);
-        let mut ready = self.turns.iter().enumerate().filter(|(_, id)| window.has_room_for(id.0));
+        let is_ready = |id: &DownloadId| window.has_room_for(id.0) && self.has_memory(core, id);
+        let mut ready = self.turns.iter().enumerate().filter(|(_, id)| is_ready(id));
         let pages = ready.clone().take_while(|(_, id)| is_page(*id));
         let least_busy = pages.min_by_key(|(_, id)| window.load_of(id.0));
         let (place, &(source, _)) = least_busy.or_else(|| ready.next())?;
         Some(Turn { place, source })
+    }
+
+    /// Whether a frame has its memory, or can get it.
+    fn has_memory(&self, core: &Core, id: &DownloadId) -> bool {
+        self.open.get(id).is_none_or(|it| {
+            it.requested > 0 || core.copy_budgets.received.has_turn_for(it.offer.bytes.into())
+        })
+    }
+
+    /// Whether the next frame waits for memory.
+    pub(super) fn lacks_memory(&self, core: &Core) -> bool {
+        self.turns.front().is_some_and(|id| !self.has_memory(core, id))
+    }
+
+    /// The memory of the frames that are being fetched.
+    pub(in crate::shard) fn memory(&self) -> u64 {
+        self.open.values().map(|it| it.memory.bytes()).sum()
     }
 
     /// How many frames of a source are being fetched, or wait for their turn.
@@ -174,6 +195,7 @@ impl AntiEntropy {
                 requested: 0,
                 received: 0,
                 pieces: BTreeMap::new(),
+                memory: core.copy_budgets.received.empty_reservation(),
             },
         );
         self.pull_more(core);
@@ -239,6 +261,7 @@ impl AntiEntropy {
         let offset = download.requested;
         let bytes = most.min(download.offer.bytes - offset);
         download.requested += bytes;
+        download.memory.set(download.offer.bytes.into());
         if download.requested < download.offer.bytes {
             self.downloads.turns.insert(place, id);
         }

@@ -42,6 +42,7 @@ use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::{AfterRead, PendingPage, PendingPush};
 use crate::shard::in_flight::loads::Values;
 use crate::shard::local_replica::written::as_written;
+use crate::shard::memory::Reservation;
 use crate::shard::replies::Head;
 use crate::storage::{Position, ValuePointer};
 
@@ -50,6 +51,10 @@ const DELETE_STEPS_MAX: usize = 4;
 
 /// How many times the usual maximum a page may have if it is fetched in pieces.
 const OFFERED_PAGE_FACTOR: u64 = 6;
+
+/// Pages with up to this many bytes of values do not wait for large ones. The requester's window
+/// bounds their number.
+const SMALL_PAGE_BYTES: u64 = 16 << 10;
 
 /// Where a page ends.
 #[derive(Clone, Copy)]
@@ -109,10 +114,7 @@ impl AntiEntropy {
             return core.send(from, head, PeerMessage::Declined(Decline::NotMine));
         }
         // A page would repeat the deltas that are on their way.
-        if core.loads.len() >= core.config.loads_max
-            || !core.offers.has_room_for_page()
-            || core.offers.has_delta(from, slot)
-        {
+        if core.loads.len() >= core.config.loads_max || core.offers.has_delta(from, slot) {
             return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
         }
         let clock = core.store.clock(slot).clone();
@@ -144,12 +146,16 @@ impl AntiEntropy {
             full,
             PageSize::of(core, head),
         );
+        let Some(memory) = reserve_values(core, &plan) else {
+            return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
+        };
         core.metrics.full_pages += u64::from(full && !theirs.is_empty());
         // The entries before an oversized one go first, as a page. It is pushed when it is the next
         // one.
         if let (true, Some((key, values))) = (plan.entries.is_empty(), plan.too_large) {
             core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
-            return core.load(values, AfterRead::Push(PendingPush { to: from, slot, key }));
+            let pending = PendingPush { memory: Some(memory), to: from, slot, key };
+            return core.load(values, AfterRead::Push(pending));
         }
         let (entries, deletes, upto) = (Vec::new(), plan.deletes, plan.upto);
         let page = AntiEntropyPage { nonce, clock, began, after, upto, entries, deletes, mark };
@@ -163,6 +169,7 @@ impl AntiEntropy {
             asked_at: core.now.elapsed,
             page,
             entries: plan.entries,
+            memory,
         };
         core.load(plan.wanted, AfterRead::Page(pending));
     }
@@ -258,6 +265,18 @@ impl AntiEntropy {
         self.exchanges.restore(head.request, exchange);
         None
     }
+}
+
+/// Reserves the memory for the values that a page or its oversized entry needs. Returns `None` if the
+/// node has no room for them now, and the requester then asks again in a later round.
+fn reserve_values(core: &Core, plan: &PagePlan) -> Option<Reservation> {
+    let values = match &plan.too_large {
+        Some((_, values)) if plan.entries.is_empty() => values,
+        Some(_) | None => &plan.wanted,
+    };
+    let bytes = values.iter().map(|(_, pointer)| u64::from(pointer.len)).sum();
+    let budget = &core.copy_budgets.sent;
+    (bytes <= SMALL_PAGE_BYTES || budget.has_turn_for(bytes)).then(|| budget.charge(bytes))
 }
 
 /// The entries after `after` that fit into a page for a requester with this clock.
@@ -392,7 +411,7 @@ fn changed_subkeys(core: &Core, slot: Slot, theirs: &DotSet) -> Option<Vec<Key>>
 
 /// Sends or offers a page whose values were read.
 pub(in crate::shard) fn send_page(core: &mut Core, pending: PendingPage, mut values: Values) {
-    let PendingPage { to, head, epoch, retired, asked_at, mut page, entries } = pending;
+    let PendingPage { to, head, epoch, retired, asked_at, mut page, entries, memory } = pending;
     if !core.is_page_current(head.slot, epoch, retired) {
         return core.send(to, head, PeerMessage::Declined(Decline::OtherRing));
     }
@@ -409,6 +428,8 @@ pub(in crate::shard) fn send_page(core: &mut Core, pending: PendingPage, mut val
     } else {
         core.send(to, head, PeerMessage::Page(page));
     }
+    // From here on the offer or the lane counts the values.
+    drop(memory);
 }
 
 /// Declines a page of which only some values could be read. Without one that the requester lacks, it would
@@ -420,14 +441,14 @@ pub(in crate::shard) fn decline_page(core: &mut Core, pending: PendingPage, mut 
             core.report_corrupt(head.slot, &key);
         }
         let readable = entry.dots().filter_map(|dot| values.remove_entry(&dot)).collect();
-        push_values(core, PendingPush { to, slot: head.slot, key }, readable);
+        push_values(core, PendingPush { memory: None, to, slot: head.slot, key }, readable);
     }
     core.send(to, head, PeerMessage::Declined(Decline::Damaged));
 }
 
 /// Sends values that no page can carry, one by one, as their original deltas.
 pub(in crate::shard) fn push_values(core: &mut Core, pending: PendingPush, values: Values) {
-    let PendingPush { to, slot, key } = pending;
+    let PendingPush { memory: _counted, to, slot, key } = pending;
     let token = Token::of(&key);
     assert_eq!(token.slot(), slot, "a walk gives keys of its slot");
     for (dot, value) in values {

@@ -44,8 +44,11 @@ const PAGE_OVERHEAD: u64 = 256;
 /// windows from a distant peer, which keeps the link busy most of the time.
 const WINDOWS_PER_DISTANT_PAGE: u64 = 32;
 
-/// The most bytes of large pages that sources should have to keep for this shard.
-const OFFERED_BYTES_MAX: u64 = 32 << 20;
+/// Sources should have to keep large pages for this shard up to its memory for copies divided by this.
+const OFFERED_DIVISOR: u64 = 8;
+
+/// How soon a download that waits for memory looks again. Other shards free it without an event.
+const MEMORY_RETRY: Duration = Duration::from_millis(10);
 
 /// Only the first request of an exchange carries a clock that is larger than this.
 const REPEATED_CLOCK_BYTES_MAX: u64 = 2 << 10;
@@ -123,12 +126,15 @@ impl AntiEntropy {
             let ready = self.stages.ready().len();
             let may_begin = !self.queue.is_empty()
                 && active < core.config.asks_max
-                && active as u64 * self.average_page_bytes.unwrap_or(0) < OFFERED_BYTES_MAX;
+                && active as u64 * self.average_page_bytes.unwrap_or(0)
+                    <= core.config.copy_bytes_max / OFFERED_DIVISOR;
             let has_work = may_begin || ready > 0 || self.downloads.has_unrequested();
             if !has_work || !self.may_request(core) {
                 return;
             }
-            if let Some(turn) = self.downloads.next_turn(&core.copying.window) {
+            self.held_until =
+                self.downloads.lacks_memory(core).then_some(core.now.elapsed + MEMORY_RETRY);
+            if let Some(turn) = self.downloads.next_turn(core) {
                 // Otherwise one large value would leave the other sources idle.
                 let are_few = active < ready + PAGES_IN_PARALLEL && !self.yields_to_hints(core);
                 if !(are_few && self.start_page(core, may_begin)) {

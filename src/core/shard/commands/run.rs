@@ -362,6 +362,7 @@ impl Coordinator<'_> {
                 }
                 .build(),
             ),
+            Stop::OrderTooLarge => Ending::Failed(FailureReason::SortedSetTooLarge),
             Stop::Script(_) | Stop::Undeleted | Stop::Locked => {
                 unreachable!("only a serial request stops like this")
             }

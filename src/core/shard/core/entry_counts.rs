@@ -20,6 +20,8 @@ use std::ops::Bound::{Excluded, Unbounded};
 /// The most residues of one slot that a round looks at. A large collection can have a million.
 const SLOT_RESIDUES_MAX: usize = 2048;
 const UNSTRIPPED_SLOTS_MAX: usize = 16;
+/// The memory of a listed key with a name of the usual length.
+const LISTED_KEY_BYTES: u64 = 128;
 
 /// The keys with siblings and the keys with a residue, by slot.
 #[derive(Debug, Default)]
@@ -107,6 +109,13 @@ impl EntryCounts {
     pub(in crate::shard) fn conflicts(&self, slot: Slot) -> u64 {
         let counters = self.counters.get(&slot).map_or(0, BTreeSet::len);
         self.siblings.get(&slot).map_or(0, |keys| keys.len().saturating_sub(counters) as u64)
+    }
+
+    /// The approximate memory of the listed keys.
+    pub(in crate::shard) fn memory(&self) -> u64 {
+        let siblings = self.siblings.values().map(BTreeMap::len);
+        let others = self.counters.values().chain(self.residues.values()).map(BTreeSet::len);
+        siblings.chain(others).sum::<usize>() as u64 * LISTED_KEY_BYTES
     }
 
     /// How many keys have a conflict.

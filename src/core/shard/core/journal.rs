@@ -97,6 +97,11 @@ impl Journal {
         }
     }
 
+    /// The memory of the records.
+    pub(in crate::shard) fn memory(&self) -> u64 {
+        self.memory + self.chunks.back().map_or(0, Chunk::memory)
+    }
+
     /// What the next process needs to continue this journal.
     pub(in crate::shard) fn saved(&self, log: LogEnd) -> SavedJournal<'_> {
         let forgotten = (self.predecessors.len() + 1).saturating_sub(PREDECESSORS_MAX);

@@ -49,6 +49,7 @@ use super::in_flight::loads::Loads;
 use super::in_flight::reply_to::ReplyTo;
 use super::in_flight::send_buffer::SendBuffer;
 use super::in_flight::waiting::RequestIds;
+use super::memory::CopyBudgets;
 use super::metrics::Metrics;
 use crate::shard::flow_control::copy_flow::{CopiedBytes, CopyFlow};
 use crate::storage::{Counters, Store, ValuePointer};
@@ -126,6 +127,7 @@ pub(super) struct Core {
     pub(super) pacer: Pacer,
     pub(super) copying: CopyFlow,
     pub(super) offers: offers::Offers,
+    pub(super) copy_budgets: CopyBudgets,
     pub(super) load_shedder: LoadShedder,
     pub(super) rejection: RejectionCache,
     pub(super) slow_peers: SlowPeers,
@@ -187,7 +189,7 @@ impl Core {
             missed_renewals: Vec::new(),
             last_outage: None,
             entry_counts: EntryCounts::of(&store),
-            orders: orders::Orders::default(),
+            orders: orders::Orders::new(config.orders_bytes_max),
             listeners: changes::Listeners::default(),
             notifications: notifications::Notifications::default(),
             waits: BTreeMap::new(),
@@ -206,8 +208,9 @@ impl Core {
             scripts: None,
             script_share: script_share::ScriptShare::default(),
             pacer: Pacer::new(config.copy_rate_min, config.copy_rate_max),
-            copying: CopyFlow::new(config.shards),
+            copying: CopyFlow::new(&config),
             offers: offers::Offers::default(),
+            copy_budgets: CopyBudgets::of_one_shard(&config),
             load_shedder: LoadShedder::default(),
             rejection: RejectionCache::default(),
             slow_peers: SlowPeers::default(),

@@ -17,9 +17,7 @@ use ringdove_protocol::wire::{
 
 use super::Core;
 use crate::shard::in_flight::reply_to::Head;
-
-/// No further page is begun while the offered pages have this many bytes.
-const PAGE_BYTES_MAX: usize = 128 << 20;
+use crate::shard::memory::Reservation;
 
 #[derive(Debug)]
 struct Offered {
@@ -27,6 +25,7 @@ struct Offered {
     head: Head,
     offer: Offer,
     frame: Bytes,
+    memory: Reservation,
     /// For a page, how many actors were retired when it was put together.
     retired: Option<u32>,
     epoch: Epoch,
@@ -71,13 +70,9 @@ impl Offers {
         self.open.values().filter(|it| it.to == to && it.is_delta()).count()
     }
 
-    pub(in crate::shard) fn has_room_for_page(&self) -> bool {
-        self.open
-            .values()
-            .filter(|it| it.offer.content == OfferContent::Page)
-            .map(|it| it.frame.len())
-            .sum::<usize>()
-            < PAGE_BYTES_MAX
+    /// The memory of the offered frames.
+    pub(in crate::shard) fn memory(&self) -> u64 {
+        self.open.values().map(|it| it.memory.bytes()).sum()
     }
 
     pub(in crate::shard) fn on_unwanted(&mut self, by: MemberNumber, offer: u64) {
@@ -172,9 +167,12 @@ impl Core {
         let retired = (content == OfferContent::Page).then(|| self.store.retired().count());
         let offer = Offer { id: self.ids.draw(), bytes: frame.len() as u32, content };
         self.send(to, head, CopyMessage::Offer(offer.clone()));
+        frame.shrink_to_fit();
+        let memory = self.copy_budgets.sent.charge(frame.len() as u64);
+        let frame = frame.into();
         self.offers
             .open
-            .insert(offer.id, Offered { to, head, offer, frame: frame.into(), retired, epoch });
+            .insert(offer.id, Offered { to, head, offer, frame, memory, retired, epoch });
     }
 
     /// Answers a member's request for these bytes of an offered frame.

@@ -15,9 +15,6 @@ use ringdove_protocol::types::{DataType, Order, Section, Subkey};
 
 use crate::storage::{Position, Store};
 
-/// The most members in all orders of a shard, apart from the one in use. Each takes about 130 bytes
-/// and its name.
-const MEMBERS_MAX: usize = 2_000_000;
 /// An order is dropped when more than this many members, and more than a quarter of all, have
 /// changed since it was last read. It is also dropped when more have changed than are left, so
 /// that the names of deleted members do not stay in memory.
@@ -40,50 +37,59 @@ pub(in crate::shard) struct Orders {
     by_key: BTreeMap<Position, CachedOrder>,
     /// The keys, by the last use of their orders.
     by_use: BTreeMap<u64, Position>,
-    members: usize,
-    members_max: usize,
+    /// The memory of the orders in `by_key`, and its limit apart from the one that was used last.
+    bytes: u64,
+    bytes_max: u64,
     uses: u64,
     /// Orders that are freed in steps, because freeing a million members takes too long for one.
     discarded: Vec<CachedOrder>,
 }
 
-impl Default for Orders {
-    fn default() -> Self {
+impl Orders {
+    pub(in crate::shard) fn new(bytes_max: u64) -> Self {
         Orders {
             by_key: BTreeMap::new(),
             by_use: BTreeMap::new(),
-            members: 0,
-            members_max: MEMBERS_MAX,
+            bytes: 0,
+            bytes_max,
             uses: 0,
             discarded: Vec::new(),
         }
     }
-}
 
-impl Orders {
+    /// The memory of all orders, including those that wait to be freed.
+    pub(in crate::shard) fn memory(&self) -> u64 {
+        self.bytes + self.discarded.iter().map(|it| it.order.memory()).sum::<u64>()
+    }
+
     /// Takes a key's order out, or begins a new one.
     pub(in crate::shard) fn take(&mut self, at: &Position) -> CachedOrder {
         let found = self.by_key.remove(at).inspect(|it| {
-            self.members -= it.order.len();
+            self.bytes -= it.order.memory();
             self.by_use.remove(&it.last_use);
         });
         found.unwrap_or_else(|| CachedOrder { unbuilt_from: Some(0), ..CachedOrder::default() })
     }
 
-    /// Keeps an order, and discards those that were used longest ago if there are too many members.
-    pub(in crate::shard) fn keep(&mut self, at: Position, order: CachedOrder) {
-        while self.members > self.members_max
+    /// Discards the orders that were used longest ago, until the others are within the limit.
+    pub(in crate::shard) fn shrink(&mut self) {
+        while self.bytes > self.bytes_max
             && let Some((_, oldest)) = self.by_use.pop_first()
         {
             self.discard(&oldest);
         }
+    }
+
+    /// Keeps an order, in the place of older ones if they take too much memory.
+    pub(in crate::shard) fn keep(&mut self, at: Position, order: CachedOrder) {
+        self.shrink();
         self.uses += 1;
         self.by_use.insert(self.uses, at.clone());
-        self.members += order.order.len();
+        self.bytes += order.order.memory();
         self.by_key.insert(at, CachedOrder { last_use: self.uses, ..order });
     }
 
-    fn discard(&mut self, at: &Position) {
+    pub(in crate::shard) fn discard(&mut self, at: &Position) {
         let order = self.take(at);
         self.discarded.push(order);
     }
@@ -161,9 +167,8 @@ mod tests {
 
     #[test]
     fn orders_are_kept_up_to_the_limit_and_the_least_recently_read_goes_first() {
-        assert_eq!(Orders::default().members_max, 2_000_000, "the limit of the manual");
         for (members, is_kept) in [(40, true), (41, false)] {
-            let mut orders = Orders { members_max: 100, ..Orders::default() };
+            let mut orders = Orders::new(100 * (Order::MEMBER_BYTES + 8));
             read(&mut orders, "often", 60);
             read(&mut orders, "once", members);
             assert!(read(&mut orders, "often", 60));
@@ -176,7 +181,7 @@ mod tests {
 
     #[test]
     fn the_order_that_was_read_last_is_kept_whatever_its_size() {
-        let mut orders = Orders { members_max: 100, ..Orders::default() };
+        let mut orders = Orders::new(100 * (Order::MEMBER_BYTES + 8));
         read(&mut orders, "large", 101);
         assert!(read(&mut orders, "large", 101));
         read(&mut orders, "small", 1);

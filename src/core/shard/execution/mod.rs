@@ -67,6 +67,8 @@ pub(super) enum Stop {
     Unreadable(Dot),
     /// The commands are a transaction that would not fit into one batch. None has run.
     TooLarge,
+    /// The order of a sorted set would not fit into the node's memory.
+    OrderTooLarge,
     /// A script of a serial request was abandoned.
     Script(ScriptFailure),
     /// The command adds to the key [`Draft::undeleted`], whose old members must be deleted first.

@@ -79,9 +79,19 @@ impl Execution<'_> {
             }
             return Ok(look(&order));
         }
+        let most = self.core.config.order_bytes_max;
+        if self.member_count(SortedSet) * Order::MEMBER_BYTES > most {
+            return Err(Stop::OrderTooLarge);
+        }
         let mut cached = self.core.orders.take(&at);
         let result = self.refresh(&mut cached).map(|()| look(&cached.order));
-        self.core.orders.keep(at, cached);
+        // The lengths of the names show only while the order is built.
+        let is_too_large = cached.order.memory() > most;
+        self.core.orders.keep(at.clone(), cached);
+        if is_too_large {
+            self.core.orders.discard(&at);
+            return Err(Stop::OrderTooLarge);
+        }
         result
     }
 

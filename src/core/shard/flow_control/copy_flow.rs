@@ -12,6 +12,7 @@ use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{CopyLimit, CopyProgress, StuckCause, StuckCopy};
 
 use super::window::Window;
+use crate::shard::config::ShardConfig;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -259,9 +260,11 @@ pub(in crate::shard) struct CopyFlow {
 }
 
 impl CopyFlow {
-    pub(in crate::shard) fn new(shards: u16) -> Self {
+    pub(in crate::shard) fn new(config: &ShardConfig) -> Self {
+        let shards = config.shards;
         CopyFlow {
-            window: Window::new(shards),
+            // Pages may turn out several times as large as the window has expected.
+            window: Window::new(shards).at_most(config.copy_bytes_max / 8),
             rate: RateLimit::default(),
             disk: DiskBacklog {
                 bytes: 0,
@@ -337,7 +340,7 @@ mod tests {
     #[test]
     fn a_slow_disk_is_given_as_much_as_it_fsyncs_in_a_moment() {
         const DISK_BYTES_PER_SECOND: f64 = 10e6;
-        let mut disk = CopyFlow::new(1).disk;
+        let mut disk = CopyFlow::new(&ShardConfig::default()).disk;
         let mut now = Duration::ZERO;
         for _ in 0..100 {
             while !disk.add(now, 10_000) {}

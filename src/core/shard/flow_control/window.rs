@@ -111,6 +111,7 @@ struct Path {
 pub(in crate::shard) struct Window {
     size: u64,
     minimum: u64,
+    maximum: u64,
     in_flight: InFlight,
     last_peer: Option<MemberNumber>,
     requests: BTreeMap<u64, Request>,
@@ -129,6 +130,7 @@ impl Window {
         Window {
             size: minimum,
             minimum,
+            maximum: BYTES_MAX,
             in_flight: InFlight::default(),
             last_peer: None,
             requests: BTreeMap::new(),
@@ -137,6 +139,11 @@ impl Window {
             next_probe: Duration::ZERO,
             gives_way: false,
         }
+    }
+
+    /// Keeps the window from growing beyond `bytes`.
+    pub(in crate::shard) fn at_most(self, bytes: u64) -> Self {
+        Window { maximum: bytes.clamp(self.minimum, BYTES_MAX), ..self }
     }
 
     /// The bytes that may be in flight now.
@@ -317,7 +324,7 @@ impl Window {
             let ratio = (path.base + target).div_duration_f64(delay).min(growth_max);
             let change = GAIN * (ratio - 1.0) * request.bytes.min(self.size) as f64;
             self.size =
-                self.size.saturating_add_signed(change as i64).clamp(self.minimum, BYTES_MAX);
+                self.size.saturating_add_signed(change as i64).clamp(self.minimum, self.maximum);
         }
         Some(request.bytes)
     }

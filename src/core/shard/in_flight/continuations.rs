@@ -19,6 +19,7 @@ use super::loads::{Load, Values};
 use super::reply_to::{Head, ReplyTo};
 use super::typed::{Survey, TypedRequest};
 use super::verdict::Verdict;
+use crate::shard::memory::Reservation;
 use crate::storage::{HintHead, ValuePointer};
 
 /// How the write of a batched command has ended.
@@ -271,11 +272,15 @@ pub(in crate::shard) struct PendingPage {
     pub(in crate::shard) asked_at: std::time::Duration,
     pub(in crate::shard) page: AntiEntropyPage,
     pub(in crate::shard) entries: Vec<(Key, Entry<ValuePointer>)>,
+    /// Counts the values while they are read.
+    pub(in crate::shard) memory: Reservation,
 }
 
 /// The values of one entry, which will be sent to a peer one by one.
 #[derive(Debug)]
 pub(in crate::shard) struct PendingPush {
+    /// Counts the values while they are read.
+    pub(in crate::shard) memory: Option<Reservation>,
     pub(in crate::shard) to: MemberNumber,
     pub(in crate::shard) slot: Slot,
     pub(in crate::shard) key: Key,

@@ -52,8 +52,11 @@ impl Core {
     }
 
     fn lacks_key_memory(&self, key: &Key) -> bool {
-        // A key that exists needs no further memory, so it can always be overwritten.
-        self.is_key_memory_full() && self.store.entry(Token::of(key).slot(), key).is_none()
+        // An overwrite needs no memory for a cached key, but keeps any other key in the cache until
+        // the index is saved. So overwrites go on for longer than new keys, but not for ever.
+        self.is_key_memory_full()
+            && (self.store.is_index_far_behind()
+                || self.store.entry(Token::of(key).slot(), key).is_none())
     }
 
     /// Whether keys that have expired should leave nothing behind, because memory or the disk is

@@ -5,40 +5,56 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The memory that a part uses and may use, in bytes.
 #[derive(Debug)]
-pub(in crate::server) struct Budget {
+pub struct Budget {
     used: AtomicU64,
     limit: u64,
 }
 
 /// Bytes that count towards a budget until this is dropped.
 #[derive(Debug)]
-pub(in crate::server) struct Reservation {
+pub struct Reservation {
     budget: Arc<Budget>,
     bytes: u64,
 }
 
 impl Budget {
-    pub(in crate::server) fn new(limit: u64) -> Arc<Self> {
+    /// A budget of `limit` bytes, none of which are used.
+    pub fn new(limit: u64) -> Arc<Self> {
         Arc::new(Budget { used: AtomicU64::new(0), limit })
     }
 
+    /// The bytes of all reservations.
     #[inline]
-    pub(in crate::server) fn used(&self) -> u64 {
+    pub fn used(&self) -> u64 {
         self.used.load(Ordering::Relaxed)
     }
 
+    /// The bytes that the reservations may have.
     #[inline]
-    pub(in crate::server) fn limit(&self) -> u64 {
+    pub fn limit(&self) -> u64 {
         self.limit
     }
 
     /// A reservation of no bytes.
-    pub(in crate::server) fn empty_reservation(self: &Arc<Self>) -> Reservation {
+    pub fn empty_reservation(self: &Arc<Self>) -> Reservation {
         Reservation { budget: Arc::clone(self), bytes: 0 }
     }
 
+    /// Whether `bytes` fit, or would be alone. So an item that is larger than the limit gets its turn.
+    pub(crate) fn has_turn_for(&self, bytes: u64) -> bool {
+        let used = self.used();
+        used == 0 || used.saturating_add(bytes) <= self.limit
+    }
+
+    /// Reserves `bytes`, even beyond the limit.
+    pub(crate) fn charge(self: &Arc<Self>, bytes: u64) -> Reservation {
+        let mut reservation = self.empty_reservation();
+        reservation.set(bytes);
+        reservation
+    }
+
     /// Reserves `bytes` if they fit.
-    pub(in crate::server) fn try_reserve(self: &Arc<Self>, bytes: u64) -> Option<Reservation> {
+    pub fn try_reserve(self: &Arc<Self>, bytes: u64) -> Option<Reservation> {
         let with_them = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= self.limit);
         self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, with_them).ok()?;
         Some(Reservation { budget: Arc::clone(self), bytes })
@@ -46,14 +62,15 @@ impl Budget {
 }
 
 impl Reservation {
+    /// The bytes that are reserved.
     #[inline]
-    pub(in crate::server) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
     /// Counts `bytes` from now on, even beyond the limit. It is for memory that is already in use.
     #[inline]
-    pub(in crate::server) fn set(&mut self, bytes: u64) {
+    pub fn set(&mut self, bytes: u64) {
         // The counter's cache line is shared by all drivers, so it is written only for a change.
         if bytes != self.bytes {
             self.budget.used.fetch_add(bytes.wrapping_sub(self.bytes), Ordering::Relaxed);

@@ -1,6 +1,7 @@
 //! Limits, and tests that scripts cannot express well.
 
 mod extremes;
+mod memory;
 mod scripts;
 
 use std::time::Duration;

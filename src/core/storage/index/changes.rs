@@ -57,9 +57,13 @@ impl Index {
         for dot in deletes {
             let logged = LoggedDelete { recorded, key: PackedKey::new(key) };
             self.space.add_live(logged.bytes());
+            self.delete_memory += logged.memory();
             match self.slot_mut(slot).deletes.insert(*dot, logged) {
                 // Compaction has rewritten this delete, so its earlier record is garbage.
-                Some(before) => self.space.mark_garbage(before.recorded, before.bytes()),
+                Some(before) => {
+                    self.space.mark_garbage(before.recorded, before.bytes());
+                    self.delete_memory -= before.memory();
+                }
                 None => self.delete_count += 1,
             }
         }
@@ -197,6 +201,7 @@ impl Index {
         self.memory -= before.memory();
         self.with_deletes.remove(&slot);
         self.delete_count -= before.deletes.len() as u64;
+        self.delete_memory -= before.deletes.values().map(LoggedDelete::memory).sum::<u64>();
     }
 
     /// Adds these dots to the slot's clock.
@@ -216,15 +221,17 @@ impl Index {
         let SlotIndex { deletes, mark: marked, .. } = slot;
         // The log of a large collection is trimmed in parts, and each must not visit all of it.
         let covered = Vec::from_iter(known_to(deletes, marked));
-        let removed = covered.iter().filter_map(|dot| deletes.remove(dot));
-        let dropped = Vec::from_iter(removed.map(|logged| (logged.recorded, logged.bytes())));
+        let dropped = Vec::from_iter(covered.iter().filter_map(|dot| deletes.remove(dot)));
         if deletes.is_empty() {
             // An emptied `BTreeMap` keeps its last node, so replace it to free the memory.
             *deletes = BTreeMap::new();
             self.with_deletes.remove(&number);
         }
         self.delete_count -= dropped.len() as u64;
-        dropped.into_iter().for_each(|(segment, bytes)| self.space.mark_garbage(segment, bytes));
+        for logged in dropped {
+            self.delete_memory -= logged.memory();
+            self.space.mark_garbage(logged.recorded, logged.bytes());
+        }
         self.space.add_garbage(self.recording, set_bytes(mark));
     }
 

@@ -308,6 +308,7 @@ impl Index {
         self.fingerprints.changed(slot);
         self.counts.replace(Counts::default(), counts);
         self.delete_count += deletes.len() as u64;
+        self.delete_memory += deletes.values().map(LoggedDelete::memory).sum::<u64>();
         self.with_deletes.extend((!deletes.is_empty()).then_some(slot));
         self.memory += large.keys().map(|(_, key)| summary_memory(key)).sum::<u64>();
         let stamp = self.unsaved.saved_stamp();

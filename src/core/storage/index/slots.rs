@@ -31,6 +31,10 @@ use crate::storage::{HintHead, HintId, KeyUse, Position, RangeContext, ValuePoin
 /// The unused end of a sealed segment counts as garbage up to the segment's length divided by this.
 const END_SHARE: u32 = 8;
 
+/// The approximate memory of a delete in its tree, and of a slot's clock and empty cells.
+const DELETE_BYTES: u64 = 96;
+const SLOT_BYTES: u64 = 1_000;
+
 /// A delete in the delete log.
 pub(super) struct LoggedDelete {
     /// The segment of the delete's record.
@@ -41,6 +45,10 @@ pub(super) struct LoggedDelete {
 impl LoggedDelete {
     pub(super) fn bytes(&self) -> u64 {
         space::record_bytes(self.key.len())
+    }
+
+    pub(super) fn memory(&self) -> u64 {
+        DELETE_BYTES + self.key.heap_bytes() as u64
     }
 }
 
@@ -182,6 +190,8 @@ pub(in crate::storage) struct Index {
     pub(super) with_deletes: BTreeSet<Slot>,
     /// The total length of all delete logs.
     pub(super) delete_count: u64,
+    /// The memory of their deletes.
+    pub(super) delete_memory: u64,
     /// Whether synced data went missing, and this replica has not caught up since.
     pub(super) recovering: bool,
     /// The ring's list of retired actors, as far as this store knows it.
@@ -223,6 +233,7 @@ impl Index {
             space: SpaceUsage::default(),
             with_deletes: BTreeSet::new(),
             delete_count: 0,
+            delete_memory: 0,
             latest_stamp: 0,
             recovering: false,
             retired: RetiredActors::NONE,
@@ -493,6 +504,16 @@ impl Index {
     #[inline]
     pub(in crate::storage) fn counts_of(&self, slot: Slot) -> Counts {
         self.slot(slot).map_or_else(Counts::default, |slot| slot.counts)
+    }
+
+    #[inline]
+    pub(in crate::storage) fn delete_log_memory(&self) -> u64 {
+        self.delete_memory
+    }
+
+    /// The memory that the slots take however few keys they have.
+    pub(in crate::storage) fn slots_memory(&self) -> u64 {
+        self.touched.len() as u64 * (size_of::<SlotIndex>() as u64 + SLOT_BYTES)
     }
 
     /// The memory of the cached entries and the listed deadlines.

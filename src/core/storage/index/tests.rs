@@ -177,6 +177,23 @@ fn many_more_keys_than_the_cache_holds_stay_readable_in_its_memory() {
 }
 
 #[test]
+fn unsaved_changes_hold_up_new_keys_at_their_limit_and_overwrites_soon_after() {
+    let mut it = Indexed::new(INDEX);
+    it.store.limit_unsaved_memory(10_000);
+    let mut numbers = 0..1_000;
+    let mut write_until = |it: &mut Indexed, is_done: fn(&Store) -> bool| {
+        while !is_done(&it.store) {
+            it.stage(key(numbers.next().expect("the limit is reached")), true);
+        }
+        it.store.memory_by_part().unsaved
+    };
+    assert!((10_000..10_200).contains(&write_until(&mut it, Store::is_index_behind)));
+    assert!((15_000..15_200).contains(&write_until(&mut it, Store::is_index_far_behind)));
+    it.tend();
+    assert!(!it.store.is_index_behind());
+}
+
+#[test]
 fn a_start_replays_a_bounded_part_of_the_log_and_nothing_after_a_clean_stop() {
     // Without a limit on memory, all that is replayed stays cached and can be counted.
     let index = IndexOptions { memory: u64::MAX, replay_bytes: 4 << 20, ..INDEX };

@@ -243,12 +243,15 @@ impl Staging {
     /// Removes the first `count` closed batches, which have been appended, and reuses the largest
     /// of their buffers.
     pub(in crate::storage) fn written(&mut self, count: usize) {
+        // Each shard keeps a buffer, so a node with little memory for each keeps small ones.
+        let kept_bytes =
+            self.tail.capacity().map_or(BUFFER_KEPT_BYTES, |it| it.min(BUFFER_KEPT_BYTES));
         let tail = &mut self.tail;
         let buffers = self.sealed.drain(..count).map(|staged| {
             tail.push(staged.segment, staged.offset, &staged.bytes);
             staged.bytes
         });
-        let kept = buffers.filter(|bytes| bytes.capacity() <= BUFFER_KEPT_BYTES);
+        let kept = buffers.filter(|bytes| bytes.capacity() <= kept_bytes);
         if let Some(buffer) = kept.max_by_key(Vec::capacity) {
             let StagedBatch { batch, segment, offset, records, .. } = self.open;
             assert_eq!(records, 0, "nothing is staged between closing and writing");

@@ -46,6 +46,16 @@ impl TailCache {
         *self = TailCache { most, ..TailCache::default() };
     }
 
+    /// The capacity in bytes, if one was set.
+    pub(in crate::storage) fn capacity(&self) -> Option<usize> {
+        (self.most > 0).then_some(self.most)
+    }
+
+    /// The memory that has been written to.
+    pub(in crate::storage) fn memory(&self) -> u64 {
+        self.ring.len() as u64
+    }
+
     /// Caches a batch that was appended at this position.
     pub(in crate::storage) fn push(&mut self, segment: u32, offset: u32, batch: &[u8]) {
         let len = batch.len();

@@ -26,6 +26,10 @@ impl Filter {
         (word as usize, (0..PROBES).fold(0, |bits, probe| bits | 1 << (mixed >> (6 * probe) & 63)))
     }
 
+    pub(super) fn memory(&self) -> usize {
+        size_of_val(&*self.0)
+    }
+
     pub(super) fn insert(&mut self, token: Token) {
         let (word, bits) = self.place(token);
         self.0[word] |= bits;

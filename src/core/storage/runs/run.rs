@@ -147,6 +147,12 @@ fn checksum_of_block(id: RunId, offset: u64, rows: &[u8]) -> u32 {
 }
 
 impl Run {
+    /// The memory of its directory.
+    pub(in crate::storage) fn memory(&self) -> u64 {
+        let Directory { blocks, separators, filter, .. } = &self.directory;
+        (blocks.capacity() * size_of::<BlockEnd>() + separators.capacity() + filter.memory()) as u64
+    }
+
     /// Opens a run, and checks that it is the one that a manifest names.
     pub(in crate::storage) fn open(files: &dyn IndexFiles, name: RunName) -> io::Result<Self> {
         Run::read(name, files.open(&run_file(name.id.number))?, true)

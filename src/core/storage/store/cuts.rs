@@ -30,7 +30,7 @@ const CHANGED_DIVISOR: u64 = 4;
 /// A clean stop takes a cut if the next start would otherwise replay at least this many bytes.
 const STOP_REPLAY_BYTES: u64 = 1 << 20;
 /// Writes have to wait when the changes that no run has take twice the cache's size, but at least
-/// this many bytes.
+/// this many bytes, unless [`Store::limit_unsaved_memory`] allows less.
 const BACKLOG_BYTES_MIN: u64 = 32 << 20;
 /// How many entries one step copies at most, and how many it looks at in order to evict some.
 const COPIED_PER_STEP: usize = 8_192;
@@ -66,6 +66,8 @@ pub(super) struct Cuts {
     merge_bytes: u64,
     /// How many rows the runs need, as of the last cut that this process has written.
     saved_rows: Option<u64>,
+    /// See [`Store::limit_unsaved_memory`].
+    pub(super) memory_max: Option<u64>,
     cancel: Arc<AtomicBool>,
 }
 
@@ -107,11 +109,27 @@ impl Store {
         stats.unwrap_or_default()
     }
 
+    /// Limits what the changes that no run has may take besides their entries in the cache. A pass
+    /// of compaction keeps to the same limit with its tombstones.
+    pub fn limit_unsaved_memory(&mut self, bytes: u64) {
+        self.cuts.memory_max = Some(bytes);
+    }
+
+    #[inline]
+    fn backlog_max(&self) -> u64 {
+        let by_cache = self.index.options.memory.saturating_mul(2).max(BACKLOG_BYTES_MIN);
+        self.cuts.memory_max.map_or(by_cache, |most| most.saturating_mul(2).min(by_cache))
+    }
+
     /// Whether the changes that no run has take too much memory, so that no more keys should come.
     #[inline]
     pub fn is_index_behind(&self) -> bool {
-        let most = self.index.options.memory.saturating_mul(2).max(BACKLOG_BYTES_MIN);
-        self.index.unsaved.bytes + self.index.unsaved.bytes_in_cuts >= most
+        self.index.unsaved.bytes + self.index.unsaved.bytes_in_cuts >= self.backlog_max()
+    }
+
+    /// Whether those changes have grown further, so that no more keys should be overwritten either.
+    pub(crate) fn is_index_far_behind(&self) -> bool {
+        self.unsaved_bytes() / 3 >= self.backlog_max() / 2
     }
 
     /// Whether the last attempt to write a cut has failed.
@@ -172,7 +190,7 @@ impl Store {
             Compaction::Idle | Compaction::Reading(..) | Compaction::Moving(..) => false,
         };
         unsaved.entries >= CHANGED_ENTRIES_MAX
-            || unsaved.bytes > self.index.options.memory / CHANGED_DIVISOR
+            || unsaved.bytes > self.index.options.memory.min(self.backlog_max()) / CHANGED_DIVISOR
             || self.bytes_since_cut() >= self.index.options.replay_bytes
             || stored.needs_manifest.get()
             || holds_up_removal

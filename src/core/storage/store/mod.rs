@@ -24,6 +24,7 @@ pub(super) mod index_jobs;
 pub(super) mod jobs;
 pub(super) mod listed;
 mod loading;
+mod memory;
 mod moved;
 mod read;
 mod repair_value;

@@ -30,6 +30,9 @@ pub struct PlacementInfo {
     /// asked for its status, so ask for that first. `None` from nodes up to release 0.1.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<ProgressInfo>,
+    /// The memory of the node that answers. `None` from nodes up to release 0.1.3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_memory: Option<super::memory::MemoryInfo>,
 }
 
 impl PlacementInfo {

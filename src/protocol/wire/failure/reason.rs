@@ -133,6 +133,8 @@ pub enum FailureReason {
     BlindDelete,
     /// The node has no value for a delete without a context, and reaches too few replicas to find one.
     NoValueToDelete,
+    /// The order of a sorted set, which ranks and ranges need, does not fit into the node's memory.
+    SortedSetTooLarge,
     /// The request needs a feature that is switched on only once every member is upgraded.
     #[non_exhaustive]
     UpgradeIncomplete {
@@ -434,6 +436,7 @@ impl FailureReason {
             | Self::StrictLocalWrite
             | Self::OperationIdReused
             | Self::BlindDelete
+            | Self::SortedSetTooLarge
             | Self::UpgradeIncomplete { .. }
             | Self::RingRequestRefused { .. }
             | Self::MalformedFrame { .. }

@@ -142,6 +142,7 @@ fn examples() -> Vec<FailureReason> {
         TooManyWatchers { limit: 65_536 },
         BlindDelete,
         NoValueToDelete,
+        SortedSetTooLarge,
     ]
 }
 

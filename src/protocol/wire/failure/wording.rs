@@ -217,6 +217,11 @@ impl FailureReason {
                 NOT_DONE,
                 "try another node, try again later, or delete with the context of an earlier read",
             ),
+            Self::SortedSetTooLarge => full(
+                "the sorted set is too large to be put in order in this node's memory",
+                NOT_DONE,
+                "give the nodes more memory, or remove members by name and spread them over several keys",
+            ),
             Self::UpgradeIncomplete { ability } => full(
                 format!("the cluster cannot {ability} yet"),
                 NOT_WRITTEN,

@@ -129,6 +129,7 @@ mod tests {
             zone_changes: Vec::new(),
             copy_rate: None,
             progress: None,
+            node_memory: None,
         };
         assert_eq!(progress(&status, Some(&placement)).summary(), Some(&*status.sentences[0]));
         placement.progress = Some(ProgressInfo::default());

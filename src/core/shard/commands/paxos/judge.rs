@@ -159,6 +159,7 @@ impl Coordinator<'_> {
             Stop::Pause | Stop::Cold | Stop::Undeleted | Stop::Locked => None,
             Stop::Unreadable(dot) => Some(literal::CorruptValue { dot }.build()),
             Stop::TooLarge => Some(too_large.clone()),
+            Stop::OrderTooLarge => Some(FailureReason::SortedSetTooLarge),
             Stop::Script(cause) => Some(literal::ScriptAbandoned { cause }.build()),
             Stop::Error(_) => unreachable!("the error of a command is its result"),
         })?;

@@ -191,7 +191,8 @@ impl Store {
         let front = self.sealed().iter().take_while(|file| victims.has(file.number)).count();
         let spans = victims.0.iter().map(|one| self.segments.span(*one)).collect();
         let tokens_max = (self.index.counts.entries / ENTRIES_PER_LOOKUP).max(TOKENS_MIN) as usize;
-        Compaction::Reading(victims, Arc::new(VictimSearch::of(spans, front, tokens_max)))
+        let search = VictimSearch::of(spans, front, tokens_max).within(self.cuts.memory_max);
+        Compaction::Reading(victims, Arc::new(search))
     }
 
     /// Builds the checkpoint, as of now, for the log without these victims.

@@ -28,6 +28,8 @@ use crate::storage::{Examine, HintId};
 
 /// The most tombstones that a pass keeps in memory. A segment with more waits until it is the oldest.
 const TOMBSTONES_MAX: usize = 1 << 17;
+/// The approximate memory of a tombstone.
+const TOMBSTONE_BYTES: u64 = 128;
 
 /// The key or hint that a tombstone is about.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,6 +47,7 @@ pub(in crate::storage) struct VictimSearch {
     front: usize,
     /// With more tokens than this, a walk over the index is cheaper.
     tokens_max: usize,
+    tombstones_max: usize,
     found: Mutex<SearchResult>,
 }
 
@@ -71,7 +74,14 @@ pub(in crate::storage) struct Found {
 
 impl VictimSearch {
     pub(super) fn of(victims: Vec<SegmentSpan>, front: usize, tokens_max: usize) -> Self {
-        VictimSearch { victims, front, tokens_max, found: Mutex::default() }
+        let tombstones_max = TOMBSTONES_MAX;
+        VictimSearch { victims, front, tokens_max, tombstones_max, found: Mutex::default() }
+    }
+
+    /// Keeps no more tombstones than fit into `bytes`, if that is given.
+    pub(super) fn within(self, bytes: Option<u64>) -> Self {
+        let fitting = bytes.map_or(u64::MAX, |bytes| bytes / TOMBSTONE_BYTES);
+        VictimSearch { tombstones_max: fitting.min(TOMBSTONES_MAX as u64) as usize, ..self }
     }
 
     /// Returns the segments that must stay, and what must be rewritten for all others.
@@ -108,7 +118,7 @@ impl Examine for VictimSearch {
         let note_key =
             |slot, key: &[u8]| tokens.extend(is_listing.then(|| (slot, Token::of_stored(key))));
         let (segment, mut tombstones, mut has_slot_reset) = (span.segment, Vec::new(), false);
-        let room = TOMBSTONES_MAX.saturating_sub(self.found().tombstones.len());
+        let room = self.tombstones_max.saturating_sub(self.found().tombstones.len());
         let read = span.read(contents, note_key, |met| match met {
             _ if is_front || tombstones.len() > room => {}
             Record::Entry { slot, key, entry, .. } => {
