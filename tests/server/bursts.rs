@@ -1,10 +1,132 @@
-//! Many large values for one node at once: more than its lanes can buffer.
+//! Many large values at once: more than the lanes between the members can buffer.
+
+use std::sync::Barrier;
+use std::time::Duration;
 
 use ringdove::client::Client;
 use ringdove::rt;
 use ringdove_protocol::wire::{Answer, Level, Question, Status};
 
-use super::{Cluster, eventually, key};
+use super::memory::metric;
+use super::redis::{Redis, Reply, encoded};
+use super::{Cluster, eventually, key, node_options};
+
+const MIB: usize = 1 << 20;
+const LANE_MEMORY: &str = "ringdove_memory_used_bytes{part=\"lanes\"}";
+const LANE_LIMIT: &str = "ringdove_memory_limit_bytes{part=\"lanes\"}";
+
+/// Starts nodes that divide this much memory. With `request_bytes`, clients may upload more at once
+/// than such a node would let them.
+fn start_with_memory(shards: &[u16], memory: usize, request_bytes: Option<usize>) -> Cluster {
+    let mut options = node_options();
+    options.memory = Some(memory as u64);
+    options.request_bytes = request_bytes.map(|bytes| bytes as u64);
+    Cluster::start_as(shards, tempfile::tempdir().unwrap(), None, options)
+}
+
+fn lanes_lost(cluster: &Cluster) -> Vec<u64> {
+    cluster.nodes.iter().flatten().map(|node| node.metrics().lanes_lost).collect()
+}
+
+/// Sends a command from each of `count` clients, which are spread over `nodes`. All uploads end at
+/// the same moment. Returns the replies.
+fn burst(
+    cluster: &Cluster,
+    nodes: &[usize],
+    count: usize,
+    command: impl Fn(usize) -> Vec<Vec<u8>> + Sync,
+) -> Vec<Reply> {
+    let barrier = Barrier::new(count);
+    let run = |number: usize, addr| {
+        let mut redis = Redis::to(addr);
+        let bytes = encoded(&command(number));
+        let (most, end) = bytes.split_at(bytes.len() - 1);
+        redis.send_raw(most);
+        barrier.wait();
+        redis.send_raw(end);
+        redis.reply()
+    };
+    std::thread::scope(|scope| {
+        let clients = Vec::from_iter((0..count).map(|number| {
+            let addr = cluster.addrs[nodes[number % nodes.len()]];
+            scope.spawn(move || run(number, addr))
+        }));
+        clients.into_iter().map(|client| client.join().unwrap()).collect()
+    })
+}
+
+fn value(number: usize, bytes: usize) -> Vec<u8> {
+    vec![number as u8; bytes]
+}
+
+fn set(number: usize, bytes: usize) -> Vec<Vec<u8>> {
+    vec![b"SET".to_vec(), format!("key-{number}").into_bytes(), value(number, bytes)]
+}
+
+#[test]
+fn a_burst_of_writes_and_reads_at_all_nodes_only_waits() {
+    const COUNT: usize = 24;
+    // The lanes have 6 MiB. With four members, each node forwards some of the keys.
+    let cluster = start_with_memory(&[1, 2, 1, 4], 32 * MIB, Some(64 * MIB));
+    let before = lanes_lost(&cluster);
+    let written = burst(&cluster, &[0, 1, 2, 3], COUNT, |number| set(number, MIB));
+    assert_eq!(written, vec![Reply::Simple("OK".to_owned()); COUNT]);
+    let get = |number| vec![b"GET".to_vec(), format!("key-{number}").into_bytes()];
+    for (number, reply) in burst(&cluster, &[3, 2, 1, 0], COUNT, get).into_iter().enumerate() {
+        match reply {
+            Reply::Bulk(bytes) => assert!(bytes == value(number, MIB), "key {number}"),
+            other => panic!("key {number}: {other:?}"),
+        }
+    }
+    assert_eq!(lanes_lost(&cluster), before);
+}
+
+#[test]
+#[ignore = "of the largest sizes"]
+fn fifty_writes_of_4_mb_at_one_node_all_succeed() {
+    let cluster = start_with_memory(&[1, 1, 1], 256 * MIB, Some(512 * MIB));
+    let before = lanes_lost(&cluster);
+    let written = burst(&cluster, &[0], 50, |number| set(number, 4_000_000));
+    assert_eq!(written, vec![Reply::Simple("OK".to_owned()); 50]);
+    assert_eq!(lanes_lost(&cluster), before);
+}
+
+#[test]
+fn the_largest_value_gets_through_small_nodes_with_many_shards() {
+    let cluster = start_with_memory(&[16, 1], 256 * MIB, None);
+    // At the first node, a shard's share of the memory for requests is 2 MiB. It gets a copy of each
+    // value, and coordinates some of the writes.
+    let mut redis = Redis::to(cluster.addrs[1]);
+    for number in 0..4 {
+        redis.send_raw(&encoded(&set(number, 8 * MIB)));
+        assert_eq!(redis.reply(), Reply::Simple("OK".to_owned()));
+    }
+}
+
+#[test]
+fn a_slow_replica_misses_writes_instead_of_filling_memory_and_catches_up() {
+    const COUNT: usize = 40;
+    let cluster = start_with_memory(&[1, 1, 1], 64 * MIB, None);
+    let before = lanes_lost(&cluster);
+    let limit = metric(&cluster, 0, LANE_LIMIT);
+    cluster.links.set_delay(cluster.addrs[2], Some(Duration::from_millis(300)));
+    let client = cluster.client(0);
+    let names = Vec::from_iter((0..COUNT).map(|number| format!("key-{number}")));
+    for (number, name) in names.iter().enumerate() {
+        let put = client.put(&key(name), value(number, MIB)).blind().level(Level::Quorum);
+        rt::block_on(put.send()).unwrap();
+        let used = metric(&cluster, 0, LANE_MEMORY);
+        assert!(used <= limit, "the lanes take {used} of {limit} bytes");
+    }
+    cluster.links.set_delay(cluster.addrs[2], None);
+    for name in &names {
+        eventually("the slow replica has the value", || match copies(&client, name)? {
+            3 => Ok(()),
+            copies => Err(format!("{name} has {copies} copies")),
+        });
+    }
+    assert_eq!(lanes_lost(&cluster), before);
+}
 
 /// The number of values. Each has nearly the maximum size, and its own slot.
 const VALUES: usize = 16;
@@ -35,11 +157,7 @@ fn a_returning_node_copies_many_large_values_without_breaking_its_lanes() {
         let put = client.put(&key(name), value).level(Level::Quorum);
         rt::block_on(put.send()).unwrap();
     }
-    let lost = |cluster: &Cluster| {
-        let nodes = cluster.nodes[..2].iter().flatten();
-        nodes.map(|node| node.metrics().lanes_lost).collect::<Vec<_>>()
-    };
-    let before = lost(&cluster);
+    let before = lanes_lost(&cluster);
 
     cluster.start_node(2);
     let catches_up = |status: &Status| {
@@ -50,6 +168,6 @@ fn a_returning_node_copies_many_large_values_without_breaking_its_lanes() {
         let missing = names.iter().find(|name| copies(&client, name) != Ok(3));
         missing.map_or(Ok(()), |name| Err(format!("{name}: {:?} copies", copies(&client, name))))
     });
-    assert_eq!(lost(&cluster), before, "lanes broke");
+    assert_eq!(lanes_lost(&cluster)[..2], before, "lanes broke");
     cluster.wait_for(0, |status| !catches_up(status));
 }

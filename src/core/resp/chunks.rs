@@ -56,7 +56,7 @@ impl Chunks {
     }
 
     /// Appends bytes that other connections send too. The caller accounts for their memory.
-    pub(super) fn push_shared(&mut self, bytes: Bytes) {
+    pub fn push_shared(&mut self, bytes: Bytes) {
         if !bytes.is_empty() {
             self.split();
             self.closed_bytes += bytes.len();
@@ -90,7 +90,7 @@ impl Chunks {
     }
 
     /// Begins another buffer if the last one is large.
-    pub(super) fn split_if_full(&mut self) {
+    pub fn split_if_full(&mut self) {
         if self.last.len() >= CHUNK_BYTES {
             self.split();
         }

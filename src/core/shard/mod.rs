@@ -3,7 +3,8 @@
 //!
 //! Invariant: [`Shard::step`] is deterministic. The same state, event and `now` give the same
 //! effects. It never waits, reads no clock, and draws random numbers only from its own generator.
-//! The only state that it shares with the node's other shards is the [`HybridClock`].
+//! The only state that it shares with the node's other shards is the [`HybridClock`], and the
+//! [`RequestMemory`] if it is given one.
 //!
 //! Not here: sockets, threads and fsync (`server`), and which members are up and hold which slots
 //! (`control`). A shard learns the latter from a [`View`].
@@ -78,7 +79,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ringdove_protocol::causality::Actor;
-use ringdove_protocol::ring::{MemberNumber, Slot, View};
+use ringdove_protocol::ring::{MemberNumber, Slot, Token, View};
 use ringdove_protocol::wire::{HintStats, LogStats, RecoveryState, ScriptEngine, literal};
 
 use crate::storage::{Store, StoreError, SyncJob};
@@ -88,6 +89,7 @@ use actor_gc::ActorVotes;
 use anti_entropy::AntiEntropy;
 use batched::Batches;
 use commands::Coordinator;
+use dispatch::backlog::Backlog;
 use expiry::{DeadlineScan, Removals};
 use feed::Feeds;
 use forward::reconnect::Reconnect;
@@ -95,6 +97,7 @@ use forward::{Forwards, Handovers, Router};
 use gather::Gathers;
 use get::Gets;
 use get::confirm::Confirmations;
+use get::fetch_backlog::FetchBacklog;
 use hints::Hints;
 use keys::Lists;
 use local_replica::compactor::Compactor;
@@ -108,6 +111,8 @@ pub use config::ShardConfig;
 pub use dispatch::fast_path::Sender;
 pub use event::{BatchOrigin, Effect, Event, FeedPart, Gathered, Now, Origin};
 pub use feed::merge_changes;
+pub use flow_control::room::{FullLanes, RequestMemory};
+pub use flow_control::shared_limit::{Claim, SharedLimit};
 pub use in_flight::send_buffer::{SendBuffer, To};
 pub use keys::{merge_pages, merge_sorted_pages};
 pub use memory::{Budget, CopyBudgets, Reservation, ShardMemory};
@@ -136,6 +141,10 @@ pub struct Shard {
     router: Router,
     /// Requests of clients that wait for the connections to come back.
     reconnect: Reconnect,
+    /// Requests that wait for memory, or for room in lanes.
+    backlog: Backlog,
+    /// The same for the reads that other members coordinate.
+    fetch_backlog: FetchBacklog,
     /// The notices that this node or a peer is stopping.
     handovers: Handovers,
     /// Questions that were put to all members.
@@ -185,6 +194,8 @@ impl Shard {
             forwards: Forwards::default(),
             router: Router::default(),
             reconnect: Reconnect::default(),
+            backlog: Backlog::default(),
+            fetch_backlog: FetchBacklog::default(),
             handovers: Handovers::default(),
             gathers: Gathers::default(),
             lists: Lists::default(),
@@ -324,6 +335,8 @@ impl Shard {
             sweep,
             self.router.next_deadline(),
             self.reconnect.next_deadline(),
+            self.backlog.next_deadline(),
+            self.fetch_backlog.next_deadline(),
             self.transactions.next_deadline(&self.core),
             self.handovers.next_deadline(&self.core),
             self.next_fast_path_timer(),
@@ -451,6 +464,11 @@ impl Shard {
     /// The unreachable members without which this shard cannot catch up after losing data.
     pub fn recovery_waits_for(&self) -> BTreeSet<MemberNumber> {
         self.core.recovery_waits_for()
+    }
+
+    /// Whether frames for a token wait for the disk.
+    pub fn holds_frames(&self, token: Token) -> bool {
+        self.core.gate.holds_frames(token)
     }
 
     /// Whether anything waits for an fsync.

@@ -1,7 +1,7 @@
 //! One socket of a driver, with its read and write buffers.
 //!
 //! Invariant: frames leave in the order in which they were queued, each one whole or not at all. An
-//! incomplete frame takes memory only as its bytes arrive, whatever length its header announces.
+//! incomplete frame of a client takes memory only as its bytes arrive, whatever length it announces.
 //! Not here: the meaning of frames, and which side may send which.
 
 use std::io::{self, ErrorKind};
@@ -15,6 +15,7 @@ use ringdove_protocol::wire::{self, Content, Frame, WireError};
 use rustix::net::sockopt;
 
 use super::in_flight::{InFlightRequests, Pressure};
+use super::lane_buffers::{LaneBuffers, Written};
 use super::redis_client::RedisClient;
 use crate::server::auth::access::Access;
 use crate::server::auth::secrets::NodeSecrets;
@@ -27,14 +28,6 @@ pub(in crate::server) const BUFFER_BYTES: usize = 256 * 1024;
 /// The most bytes of unsent replies for one client, including replies to requests that were already
 /// in flight. Beyond it, an error replaces each reply that carries values.
 const CLIENT_UNREAD_BYTES: usize = 64 << 20;
-/// The most bytes that may wait in one lane. Beyond it the lane is closed, and the member counts as
-/// down.
-const LANE_BYTES: usize = 64 << 20;
-/// Bulk frames are dropped when more bytes than this wait in a lane, so that all other frames still
-/// have room.
-const LANE_BULK_BYTES: usize = LANE_BYTES / 2;
-/// The capacity that an empty buffer of a lane keeps.
-const LANE_KEEP_BYTES: usize = 1 << 20;
 /// The capacity that an empty buffer of a client keeps. It is smaller than a lane's, because there
 /// are many clients.
 const CLIENT_KEEP_BYTES: usize = 8 << 10;
@@ -92,6 +85,8 @@ pub(in crate::server) struct Lane {
     pub(in crate::server) copied_since_check: u64,
     /// Until when further checks are short.
     pub(in crate::server) next_full_check: Duration,
+    /// The memory of its frames.
+    pub(in crate::server) buffers: Box<LaneBuffers>,
     /// When the socket was last checked for a reset.
     checked_at: Instant,
     /// Dropped with the connection, which tells the dialling task to dial again.
@@ -185,7 +180,7 @@ impl Connection {
     }
 
     /// A member's connection.
-    pub(in crate::server) fn lane(lane: NewLane) -> Self {
+    pub(in crate::server) fn lane(lane: NewLane, buffers: LaneBuffers) -> Self {
         let NewLane { member, number, protocol, guard: lane_guard, .. } = lane;
         let role = Lane {
             member,
@@ -198,6 +193,7 @@ impl Connection {
             last_check: 0,
             copied_since_check: 0,
             next_full_check: Duration::ZERO,
+            buffers: Box::new(buffers),
             checked_at: Instant::now(),
             _guard: lane_guard,
         };
@@ -260,7 +256,7 @@ impl Connection {
     fn keep_bytes(&self) -> usize {
         match &self.role {
             Role::Client(_) | Role::Redis(_) => CLIENT_KEEP_BYTES,
-            Role::Lane(_) => LANE_KEEP_BYTES,
+            Role::Lane(lane) => lane.buffers.keep_bytes,
         }
     }
 
@@ -382,9 +378,16 @@ impl Connection {
     fn read_once(&mut self, buffer: &mut [u8], counters: &Counters) -> io::Result<Filled> {
         assert_eq!(buffer.len(), BUFFER_BYTES);
         if let Some(whole) = self.large_frame() {
+            if let Role::Lane(lane) = &mut self.role {
+                if !lane.buffers.try_receive(whole) {
+                    return Ok(Filled::Kept { len: 0, ended: false });
+                }
+                self.unparsed.reserve_exact(whole - self.unparsed.len());
+            }
             return self.fill_large(whole, counters);
         }
         let kept = self.unparsed.len();
+        let buffer = &mut buffer[..BUFFER_BYTES.min(kept + self.read_bytes())];
         buffer[..kept].copy_from_slice(&self.unparsed);
         self.unparsed.clear();
         self.unparsed.shrink_to(self.keep_bytes());
@@ -408,10 +411,21 @@ impl Connection {
         }
     }
 
-    /// The size of the frame that `unparsed` begins with, if it does not fit into the read buffer.
+    /// The most bytes of one read. Each of a node's many lanes may have to keep that much.
+    fn read_bytes(&self) -> usize {
+        match &self.role {
+            Role::Client(_) | Role::Redis(_) => BUFFER_BYTES,
+            Role::Lane(lane) => lane.buffers.keep_bytes.min(BUFFER_BYTES),
+        }
+    }
+
+    /// The size of the incomplete frame that `unparsed` begins with, if one read cannot hold it.
     fn large_frame(&self) -> Option<usize> {
         // Invalid frames are detected later, where frames are parsed.
-        frame_len(&self.unparsed).ok().flatten().filter(|whole| *whole > BUFFER_BYTES)
+        let whole = frame_len(&self.unparsed).ok().flatten()?;
+        // The size of a lane's reads may change in the middle of a frame.
+        let has_begun = matches!(&self.role, Role::Lane(lane) if lane.buffers.is_receiving());
+        (has_begun || whole > self.read_bytes().max(self.unparsed.len())).then_some(whole)
     }
 
     fn fill_large(&mut self, whole: usize, counters: &Counters) -> io::Result<Filled> {
@@ -504,14 +518,25 @@ impl Connection {
         self.unsent() >= CLIENT_UNREAD_BYTES
     }
 
-    /// Whether a lane has no room for more frames.
-    pub(in crate::server) fn full(&self) -> bool {
-        self.unsent() >= LANE_BYTES
+    /// The lane and its output buffer, if this is a member's connection.
+    pub(in crate::server) fn as_lane_with_output(&mut self) -> Option<(&mut Lane, &mut Chunks)> {
+        match &mut self.role {
+            Role::Lane(lane) => Some((lane, &mut self.out)),
+            Role::Client(_) | Role::Redis(_) => None,
+        }
     }
 
-    /// Whether a lane has no room for more bulk frames.
-    pub(in crate::server) fn full_for_bulk(&self) -> bool {
-        self.unsent() >= LANE_BULK_BYTES
+    /// Counts the memory of a lane after a write, before which `unsent_before` bytes have waited.
+    pub(in crate::server) fn account_lane(
+        &mut self,
+        unsent_before: usize,
+        error: Option<&io::Error>,
+    ) {
+        let unsent = self.unsent();
+        if let Some((lane, out)) = self.as_lane_with_output() {
+            let has_moved = unsent < unsent_before;
+            lane.buffers.on_written(Written { out, unsent, has_moved, error });
+        }
     }
 
     /// Shuts down the writing side of a closing connection.

@@ -35,6 +35,7 @@ use ringdove_protocol::wire::Response;
 use super::batches::Batches;
 use super::connection::{BUFFER_BYTES, Connection};
 use super::index_writer::IndexWriter;
+use super::lane_buffers::LaneFlow;
 use super::log_appender::LogAppender;
 use super::memory_use::MemoryMeter;
 use super::reported_events::ReportedEvents;
@@ -76,6 +77,7 @@ pub(in crate::server) struct Driver {
     pub(in crate::server) shards: u16,
     pub(in crate::server) sockets: Sockets,
     pub(in crate::server) lanes: Lanes,
+    pub(super) lane_flow: LaneFlow,
     pub(in crate::server) gathers: Gathers,
     pub(in crate::server) feeds: FeedGathers,
     pub(super) activity_gathers: ActivityGathers,
@@ -158,6 +160,7 @@ impl Driver {
         let mut shard = Shard::new(store, config);
         shard.share_clock(context.stamps.clone());
         shard.share_copy_budgets(context.memory.copies.clone());
+        shard.share_request_memory(context.memory.requests.clone());
         shard.set_command_runner(Box::new(resp::Runner::new(rand::random())));
         journal_file::restore(&context.data, context.number, &mut shard);
         let upkeep =
@@ -171,6 +174,7 @@ impl Driver {
             shards,
             sockets: Sockets::new(poll, client_bytes, Arc::clone(&context.counters)),
             lanes: Lanes::new(context.number, shards),
+            lane_flow: LaneFlow::default(),
             gathers: Gathers::default(),
             feeds: FeedGathers::default(),
             activity_gathers: ActivityGathers::default(),
@@ -247,6 +251,7 @@ impl Driver {
 
     fn publish_stats(&mut self) {
         self.memory_meter.tend(&mut self.shard, self.now.elapsed);
+        self.memory_meter.parts.set(MemoryPart::Requests, self.shard.request_memory());
         let (hints, copied, log) = (self.shard.hints(), self.shard.copied(), self.shard.log());
         self.inbox.publish_stats(ShardStats {
             hints,
@@ -304,6 +309,7 @@ impl Driver {
             self.gathers.next_deadline(),
             self.activity_gathers.next_deadline(),
             self.sockets.next_deadline(),
+            self.lane_flow.next_deadline(self.now.elapsed),
         ];
         let others = [self.log.next_deadline(), self.index.next_deadline(), self.lanes_expire];
         timers.into_iter().chain(others).flatten().min()
@@ -316,6 +322,7 @@ impl Driver {
         self.notice_pause(system);
         self.sampler.tick(self.now.elapsed);
         self.sockets.overloaded = self.shard.is_overloaded();
+        self.resume_lanes();
         // The poll is edge-triggered, so it does not report again what was left unread earlier.
         for at in self.sockets.take_to_read(self.now.elapsed) {
             self.on_readable(at, true);
@@ -362,6 +369,7 @@ impl Driver {
         for (request, message) in self.local_replies.drain(..) {
             self.context.local_client.answer(request, message);
         }
+        self.lane_flow.encoder.forget();
         self.sockets.write_dirty();
         Ok(())
     }
@@ -404,6 +412,7 @@ impl Driver {
                 self.step(event);
                 self.must_append_again = is_last && self.shard.store().unwritten();
             }
+            self.free_room_of_frames();
             self.log.log_space_change(&self.shard, self.now.elapsed);
             self.log.watch_segment_wait(&self.shard);
         }

@@ -10,7 +10,7 @@ use ringdove_core::shard::event::{Effect, Event, Origin, ReservedConnection};
 use ringdove_core::shard::{Sender, To};
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{
-    self, Content, Frame, Header, HeaderSpec, LaneCheck, Request, RequestOutcome,
+    self, Content, Frame, Header, HeaderSpec, Kind, LaneCheck, Request, RequestOutcome,
 };
 
 use super::connection::{Connection, Role};
@@ -116,7 +116,11 @@ impl Driver {
     }
 
     fn deliver_to_member(&mut self, member: MemberNumber, frame: &[u8]) {
-        let Some(at) = self.connection_to(member, wire::slot_of(frame), false) else { return };
+        // The write was admitted because enough other replicas have room.
+        if self.shard.full_lanes().for_all.contains(&member) && is_copy_of_write(frame) {
+            return self.context.counters.frames_lost.increment();
+        }
+        let Some(at) = self.connection_to(member, wire::slot_of(frame)) else { return };
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         if connection.accepts_raw_frames() {
             connection.push(frame);
@@ -224,6 +228,12 @@ impl Driver {
             }
         }
     }
+}
+
+/// Whether a frame of the fast path brings a write to a replica.
+fn is_copy_of_write(frame: &[u8]) -> bool {
+    let header = wire::peek(frame).ok().flatten().expect("a shard writes whole frames");
+    [Kind::Store, Kind::WriteBatch, Kind::Relay, Kind::Relayed].contains(&header.kind)
 }
 
 /// Decodes a frame for a receiver that cannot take the encoded bytes: an earlier release, another

@@ -55,6 +55,8 @@ impl Driver {
                     } else if len > 0 {
                         self.handle_frames(at, &buffer[..len], &mut turn);
                         self.flush_send_buffer();
+                    } else {
+                        self.retry_if_without_room(at);
                     }
                     break;
                 }
@@ -148,11 +150,12 @@ impl Driver {
             }
             Role::Lane(lane) => {
                 let (member, number) = (lane.member, lane.number);
+                let why = lane.buffers.write_error.clone().unwrap_or_else(|| why.to_owned());
                 self.abort_replacement(lane);
                 // The forwarded writes in this lane now end as unknown. If the member is only paused,
                 // it must learn that before it reads them.
                 connection.reset();
-                self.on_lane_closed(at, member, number, why);
+                self.on_lane_closed(at, member, number, &why);
             }
         }
         self.report_drained();

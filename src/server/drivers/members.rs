@@ -1,26 +1,36 @@
 //! The frames between a shard and the shards of other members.
 //!
-//! Invariant: a lane delivers every frame except bulk frames, or it is closed. If another frame is
-//! lost, because too many bytes wait or a link is cut, the lane is closed and the shard is told.
+//! Invariant: a lane is never closed for being full. The shard holds back the work that would fill it
+//! further. Of the frames that it sends all the same, a full lane leaves out only these:
 //!
-//! Bulk frames ([`LaneSpec::is_bulk`](ringdove_protocol::wire::LaneSpec::is_bulk)) may fill half of a lane. The
-//! excess is dropped and the lane stays open, because one step of a shard may send more bulk than
-//! any lane holds. Not here: which lanes are open (`network/lanes.rs`).
+//! | frame | what makes up for it |
+//! |---|---|
+//! | bulk ([`LaneSpec::is_bulk`](ringdove_protocol::wire::LaneSpec::is_bulk)) | its sender, or anti-entropy |
+//! | a replica's copy of a write on the fast path | the quorum for which the write was admitted, and anti-entropy |
+//! | a large reply to a request without effect | a refusal, after which the member asks again |
+//!
+//! If any other frame is lost, the lane is closed and the shard is told. Not here: which lanes are
+//! open (`network/lanes.rs`), and which are full (`lane_flow.rs`).
 
 use std::time::Duration;
 
 use bytes::BytesMut;
 use ringdove_core::shard::event::Event;
 use ringdove_protocol::ring::{MemberNumber, Slot, Token, View};
-use ringdove_protocol::wire::{Frame, LaneCheck, LaneEnd, Payload, Traffic};
+use ringdove_protocol::wire::{
+    self, FailureReason, Frame, LaneCheck, LaneEnd, Payload, Response, Traffic,
+};
 
 use super::connection::{Connection, LaneState, Role};
 use super::driver::Driver;
+use super::lane_buffers::{Encoded, LaneBuffers};
 use crate::server::network::lanes::{Direction, lane_count};
 use crate::server::queues::inbox::NewLane;
 
 /// The least time between two checks of one connection with large packets.
 const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(4);
+/// A lane in which frames pile up is closed once its socket has taken nothing for this long.
+const STUCK_AFTER: Duration = Duration::from_secs(5);
 
 impl Driver {
     /// Handles a new view from the control machine.
@@ -36,7 +46,7 @@ impl Driver {
             // an hour or never, and would delay newer frames once it is back, so it gets new
             // connections.
             for at in self.lanes.connections_to(member) {
-                self.close(at, "the member does not answer");
+                self.close(at, "the member is down or stalled");
             }
         }
         self.give_view_to_shard();
@@ -64,7 +74,8 @@ impl Driver {
         }
         let old = self.lanes.open(member, number).filter(|old| self.retire_lane(*old, &lane));
         let shards = lane.shards;
-        let Some(at) = self.add_if_authorised(Connection::lane(lane)) else {
+        let buffers = LaneBuffers::new(&self.context.memory.lanes, member);
+        let Some(at) = self.add_if_authorised(Connection::lane(lane, buffers)) else {
             if let Some(old) = old {
                 self.lanes.opened(member, number, count, old);
                 self.close(old, "the connection that should replace it is refused");
@@ -97,7 +108,10 @@ impl Driver {
             return;
         }
         self.context.counters.lanes_lost.increment();
-        log::info!("lane {lane} to member {member} broke: {why}");
+        // The members close their lanes to a node that is stopping, which is no news to it.
+        let level = if self.stopping { log::Level::Info } else { log::Level::Warn };
+        let name = self.lanes.view().map_or_else(|| member.to_string(), |it| it.name_of(member));
+        log::log!(level, "lane {lane} to {name} is closed: {why}");
         self.lanes.closed_since_view.insert(member);
         self.context.control.lane_lost(member, lane);
         self.step(Event::LaneLost(member));
@@ -109,24 +123,21 @@ impl Driver {
         &mut self,
         member: MemberNumber,
         slot: Slot,
-        is_bulk: bool,
     ) -> Option<usize> {
         let at = self
             .lanes
             .connection_for(member, slot)
             .filter(|at| self.link_allows(*at, member, Direction::To));
-        let connection = at.and_then(|at| self.sockets.connections.get_mut(at));
-        let room = connection.map(|connection| (connection.full(), connection.full_for_bulk()));
-        match (at, room) {
-            (Some(at), Some((false, full_for_bulk))) if !(is_bulk && full_for_bulk) => {
+        let factor = self.context.timeout_factor;
+        if let Some(at) = at
+            && let Some(lane) = self.lane_at(at)
+        {
+            if !lane.buffers.is_stuck(|| STUCK_AFTER * factor) {
                 return Some(at);
             }
-            (Some(at), Some((true, _))) if !is_bulk => {
-                // Dropping the frame silently would leave a gap in the lane. Closing it tells the
-                // shard.
-                self.sockets.schedule_close(at, "too much waits to be sent");
-            }
-            _ => {}
+            // Dropping the frame silently would leave a gap in the lane. Closing it tells the shard.
+            lane.state = LaneState::Lossy;
+            self.sockets.schedule_close(at, "the member has stopped reading from it");
         }
         self.context.counters.frames_lost.increment();
         None
@@ -135,27 +146,48 @@ impl Driver {
     /// Sends a frame to a member's shard, or drops it.
     pub(in crate::server) fn send(&mut self, member: MemberNumber, frame: Frame<Payload>) {
         let spec = frame.message.spec();
-        let Some(at) = self.connection_to(member, frame.slot, spec.is_bulk) else {
-            return;
-        };
+        let Some(at) = self.connection_to(member, frame.slot) else { return };
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-        match connection.queue(&frame) {
-            Ok(bytes) => {
-                self.context.counters.frames_out.add_single_writer(1);
-                if (spec.is_bulk || spec.traffic == Traffic::AntiEntropy)
-                    && let Some(lane) = connection.as_lane()
-                {
-                    lane.copied_since_check += bytes;
-                }
-                if spec.traffic == Traffic::AntiEntropy {
-                    self.context.counters.sync_bytes_out.add(bytes);
-                }
-                self.sockets.mark_dirty(at);
+        let protocol = connection.protocol;
+        let Some((lane, out)) = connection.as_lane_with_output() else { return };
+        let memory = &self.context.memory.lanes;
+        // These are judged before the frame itself counts, so that the first one always has room.
+        let drops_large = spec.is_bulk && memory.is_full_for_large(lane.buffers.member());
+        let refuses_large = memory.is_full_for_replies(lane.buffers.member());
+        let before = out.size();
+        let mut is_large = false;
+        match self.lane_flow.encoder.encode(&frame, protocol, memory) {
+            Ok(Encoded::Small(_)) if spec.is_bulk && lane.buffers.is_full_for_small_bulk(out) => {
+                return self.context.counters.frames_lost.increment();
+            }
+            Ok(Encoded::Small(bytes)) => out.last().extend_from_slice(bytes),
+            Ok(Encoded::Large(_)) if drops_large => {
+                return self.context.counters.frames_lost.increment();
+            }
+            Ok(Encoded::Large(_)) if refuses_large && is_reply_without_effect(&frame.message) => {
+                let message = Payload::Response(Response::Failure(FailureReason::ShardQueueFull));
+                return self.send(member, Frame { message, ..frame });
+            }
+            Ok(Encoded::Large(bytes)) => {
+                lane.buffers.queue_large(bytes, out);
+                is_large = true;
             }
             Err(error) => {
-                self.context.counters.frames_lost.increment();
                 log::error!("a frame for member {member} is lost: {error}");
+                return self.context.counters.frames_lost.increment();
             }
+        }
+        let bytes = (out.size() - before) as u64;
+        self.context.counters.frames_out.add_single_writer(1);
+        if spec.is_bulk || spec.traffic == Traffic::AntiEntropy {
+            lane.copied_since_check += bytes;
+        }
+        if spec.traffic == Traffic::AntiEntropy {
+            self.context.counters.sync_bytes_out.add(bytes);
+        }
+        self.sockets.mark_dirty(at);
+        if is_large {
+            self.update_full_lanes();
         }
     }
 
@@ -216,6 +248,9 @@ impl Driver {
         mut frame: BytesMut,
     ) {
         self.context.counters.lane_frames.add_single_writer(1);
+        if let Ok(Some(header)) = wire::peek(&frame) {
+            self.keep_room_of_frame(at, header.token);
+        }
         if !self.link_allows(at, member, Direction::From) {
             return self.context.counters.frames_lost.increment();
         }
@@ -284,5 +319,23 @@ impl Driver {
             (LaneState::Intact, true) => {}
         }
         is_open
+    }
+}
+
+/// Whether a message answers a request that has changed nothing, so that a refusal may replace it.
+fn is_reply_without_effect(message: &Payload) -> bool {
+    match message {
+        Payload::Response(response) => !response.spec().wrote,
+        Payload::Request(_)
+        | Payload::Peer(_)
+        | Payload::Publish(_)
+        | Payload::Activity(_)
+        | Payload::Wait(_)
+        | Payload::Batched(_)
+        | Payload::Time(_)
+        | Payload::Copy(_)
+        | Payload::Relay(_)
+        | Payload::Relayed(_)
+        | Payload::WriteBatch(_) => false,
     }
 }

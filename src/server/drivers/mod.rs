@@ -6,6 +6,7 @@
 //!   `load_shedding`.
 //! - `redis` runs Redis commands as requests, and `redis_batches` in `batches`, as `deletions`
 //!   does with the deletes of many keys.
+//! - `lane_buffers` counts the memory of lanes, and `lane_flow` keeps it within its limits.
 //! - `lane_replacement` moves a lane to a connection under a newer secret.
 //! - `gather` answers questions to all shards.
 //! - `redis_discovery` tells Redis clients which nodes to use, and `redis_channels` carries their
@@ -28,6 +29,8 @@ pub(super) mod frames;
 pub(super) mod gather;
 pub(super) mod in_flight;
 mod index_writer;
+mod lane_buffers;
+mod lane_flow;
 mod lane_replacement;
 mod load_shedding;
 pub(super) mod log_appender;

@@ -249,7 +249,10 @@ impl Sockets {
         for at in std::mem::take(&mut self.dirty) {
             let Some(connection) = self.connections.get_mut(at) else { continue };
             connection.dirty = false;
-            match connection.write(&self.counters) {
+            let unsent = connection.unsent();
+            let written = connection.write(&self.counters);
+            connection.account_lane(unsent, written.as_ref().err());
+            match written {
                 Ok(true) => self.mark_dirty(at),
                 Ok(false) => {}
                 Err(error) => {

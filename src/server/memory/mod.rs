@@ -6,13 +6,15 @@
 //! Not here: what a part does at its limit, which its owner decides.
 
 pub(super) mod cgroup;
+mod lanes;
 pub(super) mod process;
 mod table;
 
 use std::sync::Arc;
 
-use ringdove_core::shard::CopyBudgets;
+pub(super) use lanes::{LaneMemory, MemberMemory};
 pub(super) use ringdove_core::shard::{Budget, Reservation};
+use ringdove_core::shard::{CopyBudgets, RequestMemory};
 use ringdove_protocol::wire::{MemoryInfo, literal};
 pub(super) use table::MemoryPart;
 use table::MemorySettings;
@@ -33,6 +35,12 @@ pub(super) struct NodeMemory {
     pub(super) resident_keys: Arc<Budget>,
     /// Keeps the shards within the limit of [`MemoryPart::Copies`].
     pub(super) copies: CopyBudgets,
+    /// How [`MemoryPart::Lanes`] is divided.
+    pub(super) lanes: Arc<LaneMemory>,
+    /// How [`MemoryPart::Requests`] is divided.
+    pub(super) requests: RequestMemory,
+    /// The bytes of keys and values from which a shard refuses requests instead of letting them wait.
+    pub(super) request_bytes_max: u64,
 }
 
 impl NodeMemory {
@@ -60,12 +68,20 @@ impl NodeMemory {
         if let Some(warning) = settings.warning() {
             log::warn!("{warning}");
         }
+        let lanes = LaneMemory::divide(Arc::clone(&budgets[MemoryPart::Lanes as usize]));
+        let for_requests = settings.limit(MemoryPart::Requests);
+        let requests = RequestMemory::new(for_requests, shards);
+        // All requests that wait or run in the node may be for one shard.
+        let request_bytes_max = settings.request_bytes.unwrap_or(for_requests.saturating_mul(3));
         NodeMemory {
             total: settings.total,
             shards,
             budgets,
             resident_keys: Budget::new(settings.resident_keys_limit()),
             copies: CopyBudgets::new(settings.limit(MemoryPart::Copies)),
+            lanes,
+            requests,
+            request_bytes_max,
         }
     }
 

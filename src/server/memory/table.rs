@@ -91,7 +91,7 @@ impl MemoryPart {
             MemoryPart::LogTail => Share { divisor: 64, least: 0, most: 32 * MIB },
             MemoryPart::Requests => Share { divisor: 16, least: 32 * MIB, most: 256 * MIB },
             MemoryPart::ClientBuffers => Share { divisor: 16, least: 32 * MIB, most: 256 * MIB },
-            MemoryPart::Lanes => Share { divisor: 16, least: 40 * MIB, most: 256 * MIB },
+            MemoryPart::Lanes => Share { divisor: 16, least: 48 * MIB, most: 256 * MIB },
             MemoryPart::Hints => Share { divisor: 16, least: 0, most: 1024 * MIB },
             MemoryPart::Journals => Share { divisor: 64, least: 0, most: 16 * MIB },
             MemoryPart::DeleteLog => Share { divisor: 64, least: 0, most: 64 * MIB },

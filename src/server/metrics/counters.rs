@@ -83,8 +83,8 @@ counters! {
     frames_out,
     /// Bytes of anti-entropy for members: fingerprints, clocks, pages of slots.
     sync_bytes_out,
-    /// Frames to or from members that were lost here: no lane, a full one, one with no room for more
-    /// bulk, a cut link, or a request that its sender had given up.
+    /// Frames to or from members that were lost here: no lane, a full one,
+    /// a cut link, or a request that its sender had given up.
     frames_lost,
     /// Batches appended to the logs.
     appends,

@@ -139,6 +139,14 @@ impl Lanes {
         peer.map(|peer| peer.open.iter().flatten().copied().collect()).unwrap_or_default()
     }
 
+    /// One open connection to each member that has any.
+    pub(in crate::server) fn one_to_each_member(
+        &self,
+    ) -> impl Iterator<Item = (MemberNumber, usize)> {
+        let first = |peer: &PeerLanes| peer.open.iter().flatten().next().copied();
+        self.peers.iter().filter_map(move |(member, peer)| Some((*member, first(peer)?)))
+    }
+
     /// The members that were up in the current view and are not up in `new`.
     pub(in crate::server) fn newly_down(&self, new: &View) -> Vec<MemberNumber> {
         let Some(old) = &self.view else { return Vec::new() };

@@ -94,7 +94,7 @@ pub(super) fn spawn_drivers(
             actor_nonce,
             seed: rand::rng().random(),
             requests_max: config.limits.requests,
-            request_bytes_max: context.memory.per_shard(MemoryPart::Requests),
+            request_bytes_max: context.memory.request_bytes_max,
             hint_bytes_max: context.memory.per_shard(MemoryPart::Hints),
             key_memory_max: context.memory.per_shard(MemoryPart::KeyCache),
             orders_bytes_max: defaults

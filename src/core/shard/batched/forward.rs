@@ -33,6 +33,16 @@ pub(super) enum Place {
     At(MemberNumber),
 }
 
+impl Place {
+    /// The other node that runs the command, if any.
+    pub(super) fn member(self) -> Option<MemberNumber> {
+        match self {
+            Place::Here => None,
+            Place::At(member) => Some(member),
+        }
+    }
+}
+
 /// Returns where a command runs, or `None` if it must become a request. `outgoing` has the earlier
 /// commands of its batch.
 #[inline]

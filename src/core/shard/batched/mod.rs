@@ -187,6 +187,10 @@ impl Shard {
         for (index, command) in (0..).zip(batch.iter()) {
             let place =
                 is_admitted.then(|| place_of(&self.core, source, &command, &outgoing)).flatten();
+            let place = place.filter(|place| {
+                self.core.room.is_ample()
+                    || self.has_room_for_batched(&command, source.member(), place.member())
+            });
             match (place, command.access) {
                 (Some(Place::Here), KeyAccess::Overwrite) => {
                     overwrites.push(Listed::of(&command, index));

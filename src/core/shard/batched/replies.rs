@@ -17,6 +17,14 @@ pub(super) enum Source {
 }
 
 impl Source {
+    /// The member that has forwarded the commands, if any.
+    pub(super) fn member(self) -> Option<MemberNumber> {
+        match self {
+            Source::Driver(_) => None,
+            Source::Member(member, _) => Some(member),
+        }
+    }
+
     /// Sends replies, if there are any.
     pub(super) fn send(self, core: &mut Core, replies: ReplyBatchBuilder) {
         if replies.size() == 0 {

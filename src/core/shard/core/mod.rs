@@ -41,6 +41,7 @@ use super::flow_control::load_shedding::LoadShedder;
 use super::flow_control::pacing::Pacer;
 use super::flow_control::rejection::RejectionCache;
 use super::flow_control::relays::Relays;
+use super::flow_control::room::Room;
 use super::flow_control::slow_peers::SlowPeers;
 use super::in_flight::client_routes::ClientRoutes;
 use super::in_flight::continuations::{AfterRead, Ready};
@@ -130,6 +131,7 @@ pub(super) struct Core {
     pub(super) copy_budgets: CopyBudgets,
     pub(super) load_shedder: LoadShedder,
     pub(super) rejection: RejectionCache,
+    pub(super) room: Room<ReplyTo>,
     pub(super) slow_peers: SlowPeers,
     /// Whether this node has restarted, and its peers have not handed its keys back yet.
     pub(super) is_returning: bool,
@@ -213,6 +215,7 @@ impl Core {
             copy_budgets: CopyBudgets::of_one_shard(&config),
             load_shedder: LoadShedder::default(),
             rejection: RejectionCache::default(),
+            room: Room::default(),
             slow_peers: SlowPeers::default(),
             is_returning: false,
             reconnects_until: Duration::ZERO,

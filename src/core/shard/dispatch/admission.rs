@@ -50,6 +50,7 @@ impl Shard {
             Some(_) => {}
         }
         let (requests, held) = self.admitted();
+        self.note_load(requests, held);
         let unsynced = self.core.unsynced.len();
         // These limits bound memory and always apply. The adaptive limit below bounds the queueing
         // delay, and applies only during an overload.
@@ -73,6 +74,7 @@ impl Shard {
     /// is admitted or refused as a request.
     pub(in crate::shard) fn has_room_for(&mut self, commands: usize, bytes: usize) -> bool {
         let (requests, held) = self.admitted();
+        self.note_load(requests, held);
         let config = &self.core.config;
         self.core.view.as_ref().is_some_and(|view| view.is_member() && !view.is_retired)
             && self.reconnect.len() == 0
@@ -151,7 +153,7 @@ impl Shard {
             }
         };
         let arrived = self.core.now.elapsed;
-        self.dispatch(Admitted {
+        self.begin_when_room(Admitted {
             reply_to,
             head: Head { token, ..head },
             request,
@@ -189,6 +191,7 @@ impl Shard {
                     && is_replica
                     && !can_coordinate(&self.core, token.slot(), options.scope()) =>
             {
+                self.core.room.end(reply_to);
                 return self.core.send(member, head, PeerMessage::Declined(Decline::Unsettled));
             }
             _ => {}

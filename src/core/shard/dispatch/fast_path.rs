@@ -14,9 +14,9 @@
 //! - The level is within reach, so that an available request needs no short answer yet.
 //! - No replica is settling, or the level is quorum.
 //! - A write has at most 16 KiB, replaces the existing value, is not a retry, and gets no version.
-//! - A read needs one or two replicas, has no floor, and meets no expired value.
+//! - A read needs one or two replicas, has no floor, and meets no expired or large value.
 //! - The key has one value or none, and no clock involved has a gap.
-//! - There is room on the disk and in memory, and the key is cached or in the page cache.
+//! - There is room on the disk, in memory and in the lanes, and the key is cached or in the page cache.
 //! - A routed write goes to its preferred replica, which has caught up, and its key has no queue there.
 //!
 //! A node that does not coordinate such a request forwards it and its reply without decoding them.
@@ -245,6 +245,11 @@ impl Shard {
                 return true;
             }
             Err(_) => return false,
+        }
+        if !self.core.room.is_ample()
+            && !self.has_room_on_fast_path(reply_to, token, options, &message)
+        {
+            return false;
         }
         if options.is_local_or_available() && !self.accepts_options(reply_to, options) {
             return false;

@@ -38,6 +38,10 @@ impl Shard {
                     self.on_no_replica(reply_to, request, failure);
                 }
                 Ready::Coordinate(reply_to, request) => self.resume_request(reply_to, *request),
+                Ready::NotSent(member, id) => {
+                    self.puts.on_relay_lost(&mut self.core, id, member);
+                    self.on_peer_lost(member, id);
+                }
                 Ready::Dequeued(id) => self.coordinator().on_dequeued(id),
                 Ready::HintRemoved => self.outgoing.report_delivered(&mut self.core, &self.hints),
                 Ready::Expired(expired) => {

@@ -17,7 +17,6 @@ use crate::shard::core::replica_table::ReplicaTable;
 use crate::shard::event::{Effect, Event, Now, Origin};
 use crate::shard::forward::reconnect::Reconnect;
 use crate::shard::gather::{on_count, on_inspect};
-use crate::shard::get::on_fetch;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::in_flight::gate::Held;
@@ -262,7 +261,7 @@ impl Shard {
             PeerMessage::Declined(
                 Decline::Overloaded | Decline::ReadOnly | Decline::Full | Decline::NotMine,
             ) => self.on_peer_lost(from, head.request),
-            PeerMessage::Fetch(fetch) => on_fetch(core, from, head, fetch),
+            PeerMessage::Fetch(fetch) => self.fetch_backlog.on_fetch(core, from, head, fetch),
             PeerMessage::Fetched(fetched) => self.on_fetched(from, head.request, fetched),
             PeerMessage::Summary(summary) => {
                 self.anti_entropy.on_summary(core, from, head, summary)
@@ -419,6 +418,7 @@ impl Shard {
     fn on_lane_lost(&mut self, member: MemberNumber) {
         // Hints and hedged reads, which stand in for the member, exist only on the slow path.
         self.move_all_to_slow_path();
+        self.drop_backlog_of(member);
         self.core.relays.forget(member);
         self.core.slow_peers.on_lane_lost(member);
         self.handovers.on_lane_lost(member);
@@ -548,6 +548,8 @@ impl Shard {
         for admitted in self.reconnect.take_due(self.core.now.elapsed) {
             self.dispatch(admitted);
         }
+        self.retry_backlog();
+        self.fetch_backlog.retry(&mut self.core);
         self.handovers.tick(&mut self.core);
         self.hints.deliver_all(&mut self.core);
         self.run_ready();
@@ -591,6 +593,7 @@ impl Shard {
         let requests = each_list!(self.len()).into_iter().sum::<usize>()
             + self.router.len()
             + self.reconnect.len()
+            + self.backlog.len()
             + self.batches.len()
             + transactions;
         let bytes = self.puts.fast.bytes()
@@ -598,6 +601,7 @@ impl Shard {
             + self.forwards.fast.bytes()
             + self.router.bytes()
             + self.reconnect.bytes()
+            + self.backlog.bytes()
             + their_bytes;
         (fast + requests, bytes + each_list!(self.bytes()).into_iter().sum::<u64>())
     }

@@ -2,6 +2,8 @@
 //!
 //! - `load_shedding` rejects requests that would wait too long.
 //! - `rejection` keeps the encoded answer to such requests, so that it costs little.
+//! - `room` tracks the memory and the lanes that requests wait for, with a `shared_limit` for what
+//!   all shards use.
 //! - `window` and `copy_flow` limit the data that is copied from peers.
 //! - `pacing` throttles background work that slows local requests, and times hedged reads.
 //! - `relays` chooses the relay in another zone, and tells when it is overdue.
@@ -14,5 +16,7 @@ pub(super) mod load_shedding;
 pub(super) mod pacing;
 pub(super) mod rejection;
 pub(super) mod relays;
+pub(super) mod room;
+pub(super) mod shared_limit;
 pub(super) mod slow_peers;
 pub(super) mod window;

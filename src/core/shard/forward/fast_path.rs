@@ -211,6 +211,8 @@ impl Forwards {
             hedge_delay: timeout / core.config.hedge_divisor,
             hedge_at: fast.began + timeout / core.config.hedge_divisor,
             failure: None,
+            resends: 0,
+            awaits_resend: false,
             request,
         };
         self.waiting.insert(id, wake, bytes, forward);

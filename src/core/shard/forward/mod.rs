@@ -43,11 +43,18 @@ use super::replies::{Head, ReplyTo};
 use fast_path::{Buffers, FastForward};
 use other_zone::{answer_from_other_zone, request_for_other_zone};
 use preference::{is_silent, probe};
-use wait_rules::{Quorum, next_probe, timeout_of_replica};
+use wait_rules::{Quorum, next_probe, timeout_of_replica, waits_without_limit};
 
 pub(super) use handover::Handovers;
 pub(super) use preference::{Preference, can_coordinate};
 pub(super) use router::{RoutedRequest, Router};
+
+/// A request that its replica had no room for is sent again after this time. The time grows by as much
+/// with each refusal, up to [`RESEND_DELAY_MAX`].
+const RESEND_DELAY_STEP: Duration = Duration::from_millis(25);
+const RESEND_DELAY_MAX: Duration = Duration::from_millis(400);
+/// After this many refusals, the client gets the last one.
+const RESENDS_MAX: u32 = 50;
 
 /// The replicas to which a request may go.
 struct Route {
@@ -86,6 +93,10 @@ pub(super) struct Forward {
     hedge_at: Duration,
     /// The latest failure of a replica. The client gets it if no other replica does better.
     failure: Option<FailureReason>,
+    /// How often a replica has had no room for the request.
+    resends: u32,
+    /// Whether the next timer sends the request to that replica again.
+    awaits_resend: bool,
 }
 
 /// The requests in flight for one token.
@@ -156,6 +167,8 @@ impl Forwards {
             hedge_delay,
             hedge_at: due + hedge_delay,
             failure: None,
+            resends: 0,
+            awaits_resend: false,
         };
         let id = self.begin(core, token, options, None);
         if wait_until.is_some() {
@@ -314,6 +327,11 @@ impl Forwards {
             return self.waiting.restore(id, forward);
         }
         match message {
+            Response::Failure(FailureReason::ShardQueueFull) if forward.may_resend(core) => {
+                let wake = forward.prepare_resend(core, from);
+                self.waiting.rearm(id, wake);
+                self.waiting.restore(id, forward);
+            }
             // The replica did nothing, for a reason that may not apply to another replica.
             Response::Failure(failure) if is_node_specific(failure.code(), forward.options) => {
                 forward.failure = Some(failure);
@@ -365,6 +383,12 @@ impl Forwards {
         id: u64,
         mut forward: Forward,
     ) {
+        if std::mem::take(&mut forward.awaits_resend) && core.now.elapsed < forward.deadline {
+            forward.hedge_at = core.now.elapsed + forward.hedge_delay;
+            let wake = core.now.elapsed + first_wait(forward.options, forward.hedge_delay);
+            self.waiting.rearm(id, wake.min(forward.deadline));
+            return self.try_next_replica(core, id, forward);
+        }
         // The timeout of a delete allows for many steps, but a silent replica takes none of them.
         let is_given_up = |replica: &MemberNumber| {
             let usual = core.config.timeout_default;
@@ -434,6 +458,39 @@ impl Forwards {
 impl Forward {
     fn quorum(&self) -> Quorum {
         Quorum { slot: self.token.slot(), level: self.level, options: self.options }
+    }
+
+    fn timeout_ms(&self) -> u32 {
+        self.request.keyed().expect("a request about a key").timeout_ms
+    }
+
+    /// Whether the request is sent again to a replica that has had no room for it. A write may be only
+    /// if it is large, because only then have the later requests of its client waited for it.
+    fn may_resend(&self, core: &Core) -> bool {
+        let left = self.deadline.saturating_sub(core.now.elapsed);
+        let has_time = waits_without_limit(self.reply_to, self.timeout_ms())
+            || left > core.config.timeout(self.timeout_ms()) / 2 + self.resend_delay();
+        (self.is_safe_to_retry || core.room.forwarded(self.token).contains(&self.reply_to))
+            && self.pending.is_empty()
+            && self.wait_until.is_none()
+            && self.resends < RESENDS_MAX
+            && has_time
+    }
+
+    fn resend_delay(&self) -> Duration {
+        (RESEND_DELAY_STEP * (self.resends + 1)).min(RESEND_DELAY_MAX)
+    }
+
+    /// Makes a replica that has had no room the next one to ask, and returns when to do so.
+    fn prepare_resend(&mut self, core: &Core, replica: MemberNumber) -> Duration {
+        let wake = core.now.elapsed + self.resend_delay();
+        if waits_without_limit(self.reply_to, self.timeout_ms()) {
+            self.deadline = wake + core.config.timeout_default;
+        }
+        self.untried.push_front(replica);
+        self.resends += 1;
+        self.awaits_resend = true;
+        wake
     }
 
     /// Moves the replica that gets a routed request next to the front of `untried`. Returns whether

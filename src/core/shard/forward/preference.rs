@@ -55,6 +55,20 @@ impl Preference {
         })
     }
 
+    /// The replica that would be asked first to coordinate a client's request.
+    pub(in crate::shard) fn likely_coordinator(self, core: &Core) -> Option<MemberNumber> {
+        let view = core.view.as_ref()?;
+        let partition = view.ring.partition(self.slot);
+        let up = partition.row.iter().copied().filter(|it| view.is_up(*it));
+        if self.options.routed {
+            let rank = |it| partition.coordinator_rank(self.slot, it);
+            up.min_by_key(|it| (self.is_far(view, *it), is_silent(core, *it), rank(*it)))
+        } else {
+            let is_slow = |it| core.slow_peers.is_slow(it, core.now.elapsed);
+            up.min_by_key(|it| (*it != view.me, !view.is_near(*it), is_slow(*it)))
+        }
+    }
+
     /// Whether the replica that coordinates in this node's absence is up.
     pub(super) fn is_substitute_up(self, view: &View) -> bool {
         let partition = view.ring.partition(self.slot);

@@ -9,14 +9,24 @@ use ringdove_protocol::ring::Slot;
 use ringdove_protocol::wire::{Level, Options};
 
 use crate::shard::core::Core;
+use crate::shard::event::ReservedConnection;
 use crate::shard::flow_control::slow_peers::PROBE_INTERVAL;
 use crate::shard::quorum::zones;
+use crate::shard::replies::ReplyTo;
 
 /// The timeout in a forwarded request, in milliseconds. The replica must give up a little earlier
 /// than this node, so that its own report of a timeout still arrives.
 #[inline]
 pub(in crate::shard) fn timeout_of_replica(left: Duration) -> u32 {
     u32::try_from((left * 9 / 10).as_millis()).unwrap_or(u32::MAX).max(1)
+}
+
+/// Whether the time for which a request waits for room does not count against its timeout. That holds
+/// for Redis commands, which name none, and whose clients expect to wait. The HTTP front has a deadline
+/// of its own.
+pub(in crate::shard) fn waits_without_limit(reply_to: ReplyTo, timeout_ms: u32) -> bool {
+    timeout_ms == 0
+        && matches!(reply_to, ReplyTo::Client(it) if !ReservedConnection::includes(it.connection))
 }
 
 /// When a replica that has not answered by then is probed, or given up at the `deadline`.

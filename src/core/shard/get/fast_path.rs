@@ -116,6 +116,12 @@ impl Gets {
             _ => core.store.find(slot, token, get.key),
         };
         let Some(found) = found else { return false };
+        // A large value must wait for room. A survey does not load it.
+        if found.value.is_some_and(|(_, pointer)| core.room.is_large(pointer.len.into()))
+            && !matches!(reply_to, ReplyTo::Group(_))
+        {
+            return false;
+        }
         let renewal = match found.renewed.then(|| core.store.renewals(slot, &found).all()) {
             None => None,
             Some([renewal]) => Some(Box::new(renewal.clone())),

@@ -22,15 +22,23 @@ use crate::shard::replies::Head;
 /// trip that the coordinator would need if it lacks them.
 const DIGEST_VALUE_BYTES_MAX: u32 = 4 << 10;
 
-/// Handles a coordinator's request for this replica's entry of a key.
-pub(in crate::shard) fn on_fetch(core: &mut Core, from: MemberNumber, head: Head, fetch: Fetch) {
+/// Answers a coordinator's request for this replica's entry of a key. Returns the request if there is
+/// no room for the answer yet.
+pub(super) fn answer_fetch(
+    core: &mut Core,
+    from: MemberNumber,
+    head: Head,
+    fetch: Fetch,
+) -> Option<Fetch> {
     let asked = |view: &View| is_reader(view.ring.partition(head.slot), view.me);
     // A node that is not in the replica set may lack writes, so it must not answer.
     if !core.view.as_ref().is_some_and(asked) {
-        return core.send(from, head, PeerMessage::Declined(Decline::NotMine));
+        core.send(from, head, PeerMessage::Declined(Decline::NotMine));
+        return None;
     }
     if core.loads.len() >= core.config.loads_max {
-        return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
+        core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
+        return None;
     }
     let entry = core.local_entry(head.slot, &fetch.key);
     let renewals = entry.renewals().only(|dot| !fetch.have.contains(&dot));
@@ -51,13 +59,29 @@ pub(in crate::shard) fn on_fetch(core: &mut Core, from: MemberNumber, head: Head
             wanted.push((*dot, *pointer));
         }
     }
+    let bytes = wanted.iter().map(|(_, pointer)| u64::from(pointer.len)).sum();
+    if bytes > DIGEST_VALUE_BYTES_MAX.into()
+        && !fetch.digest
+        && !core.room.lanes.has_room(from, bytes)
+    {
+        return Some(fetch);
+    }
+    let mut memory = None;
+    if let Some(limits) = core.room.memory.as_ref().filter(|_| core.room.is_large(bytes)) {
+        memory = limits.fetched.try_take(bytes);
+        if memory.is_none() {
+            return Some(fetch);
+        }
+        core.room.fetched_bytes += bytes;
+    }
     let Fetch { key, synced, local, have: _, digest: _ } = fetch;
     let head = Head { scope: Scope::of_local(local), ..head };
     let recovering = core.is_catching_up(head.slot, head.scope);
     let has_subkeys = core.store.is_typed(head.token, key.as_bytes());
     let fetching =
-        PendingFetch { to: from, head, key, recovering, has_subkeys, synced, clock, entry };
+        PendingFetch { to: from, head, key, recovering, has_subkeys, synced, memory, clock, entry };
     core.load(wanted, AfterRead::Fetched(fetching));
+    None
 }
 
 /// Answers a `Fetch` on the fast path, which applies if this replica has exactly the coordinator's
@@ -103,7 +127,9 @@ pub(in crate::shard) fn send_fetched(
     mut values: Values,
     whole: bool,
 ) {
-    let PendingFetch { to, head, key, recovering, has_subkeys, synced, clock, entry } = fetching;
+    let PendingFetch { to, head, key, recovering, has_subkeys, synced, memory, clock, entry } =
+        fetching;
+    core.room.fetched_bytes -= memory.map_or(0, |it| it.bytes());
     let message = if whole {
         // The replica may have caught up during the disk read, but this answer holds older data.
         let recovering = recovering || core.is_catching_up(head.slot, head.scope);

@@ -26,6 +26,7 @@ mod expired;
 mod fan_out;
 mod fast_path;
 mod fetch;
+pub(super) mod fetch_backlog;
 mod from_hints;
 mod reconfiguration;
 mod short;
@@ -65,7 +66,7 @@ use short::Patience;
 
 pub(super) use from_hints::{get_from_hints, reply_from_hints};
 
-pub(super) use fetch::{fetch_fast, on_fetch, send_fetched};
+pub(super) use fetch::{fetch_fast, send_fetched};
 
 /// Why a read is made. Every kind of read first has expired values deleted.
 #[derive(Debug)]
@@ -600,6 +601,9 @@ impl Gets {
         }
         // An answered read stays until its last answer arrives, so that read repair sees it.
         if !get.pending.is_empty() || get.reply_to.is_some() && !get.to_retry.is_empty() {
+            if get.reply_to.is_none() {
+                self.drop_large_values(core, id, &mut get);
+            }
             return self.waiting.restore(id, get);
         }
         if awaits_settling_replica(core, &get) {
@@ -619,6 +623,19 @@ impl Gets {
         self.waiting.remove(id);
         // Even a failed read repairs the replicas that did answer.
         repair(core, get.token, get.key, get.answers, get.local, get.values);
+    }
+
+    /// Frees the large values of an answered read, which a paused replica would keep in memory until
+    /// the deadline. Read repair loads the local ones again, and anti-entropy brings the others.
+    fn drop_large_values(&mut self, core: &Core, id: u64, get: &mut GetRequest) {
+        get.values.retain(|_, value| {
+            let bytes = value.bytes.len() as u64;
+            let is_large = core.room.is_large(bytes);
+            if is_large {
+                self.waiting.resize(id, |held| held.saturating_sub(bytes));
+            }
+            !is_large
+        });
     }
 
     /// Continues a read that has enough answers, none of which reach its floor yet.

@@ -19,6 +19,7 @@ use super::loads::{Load, Values};
 use super::reply_to::{Head, ReplyTo};
 use super::typed::{Survey, TypedRequest};
 use super::verdict::Verdict;
+use crate::shard::flow_control::shared_limit::Claim;
 use crate::shard::memory::Reservation;
 use crate::storage::{HintHead, ValuePointer};
 
@@ -144,6 +145,8 @@ pub(in crate::shard) enum Ready {
     NoReplica(ReplyTo, Request, Option<FailureReason>),
     /// A routed request has waited, and is now coordinated here.
     Coordinate(ReplyTo, Box<Request>),
+    /// The write with this ID was not sent to a member, because its lanes are full.
+    NotSent(MemberNumber, u64),
     /// The group or the write with this ID may leave the queue of its key.
     Dequeued(u64),
     /// A hint was removed, which a leaving node may be waiting for.
@@ -229,6 +232,8 @@ pub(in crate::shard) struct PendingFetch {
     pub(in crate::shard) has_subkeys: bool,
     /// Whether the answer is sent only once its contents are durable.
     pub(in crate::shard) synced: bool,
+    /// The memory for the values, if they are large.
+    pub(in crate::shard) memory: Option<Claim>,
     pub(in crate::shard) clock: DotSet,
     pub(in crate::shard) entry: Entry<ValuePointer>,
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use foldhash::HashMap;
 
 use super::fault::scheduling_fault;
+use crate::shard::flow_control::room::LARGE_BYTES;
 
 /// The number of requests for which an empty list keeps its memory.
 const IDLE_CAPACITY: usize = 1 << 11;
@@ -43,11 +44,18 @@ pub(in crate::shard) struct Waiting<T> {
     waiters: HashMap<u64, Box<Waiter<T>>>,
     wakes: BTreeSet<(Duration, u64)>,
     bytes: u64,
+    /// The part of `bytes` that small requests hold.
+    small_bytes: u64,
+}
+
+/// The bytes of a request if it is small, and otherwise 0.
+fn if_small(bytes: u64) -> u64 {
+    if bytes < LARGE_BYTES { bytes } else { 0 }
 }
 
 impl<T> Default for Waiting<T> {
     fn default() -> Self {
-        Waiting { waiters: HashMap::default(), wakes: BTreeSet::new(), bytes: 0 }
+        Waiting { waiters: HashMap::default(), wakes: BTreeSet::new(), bytes: 0, small_bytes: 0 }
     }
 }
 
@@ -59,6 +67,7 @@ impl<T> Waiting<T> {
         assert!(before.is_none(), "a request id is given once");
         self.wakes.insert((wake, id));
         self.bytes += bytes;
+        self.small_bytes += if_small(bytes);
     }
 
     /// Adds a request under a new ID. `wake` is its timer, and `bytes` the memory that it holds.
@@ -132,6 +141,7 @@ impl<T> Waiting<T> {
         if let Some(waiter) = self.waiters.remove(&id) {
             self.wakes.remove(&(waiter.wake, id));
             self.bytes -= waiter.bytes;
+            self.small_bytes -= if_small(waiter.bytes);
             if self.waiters.is_empty() {
                 self.waiters.shrink_to(IDLE_CAPACITY);
             }
@@ -149,9 +159,16 @@ impl<T> Waiting<T> {
 
     /// Adds to the bytes that a request is counted as holding.
     pub(in crate::shard) fn grow(&mut self, id: u64, bytes: u64) {
+        self.resize(id, |held| held + bytes);
+    }
+
+    /// Changes the bytes that a request is counted as holding.
+    pub(in crate::shard) fn resize(&mut self, id: u64, change: impl FnOnce(u64) -> u64) {
         if let Some(waiter) = self.waiters.get_mut(&id) {
-            waiter.bytes += bytes;
-            self.bytes += bytes;
+            let before = waiter.bytes;
+            waiter.bytes = change(before);
+            self.bytes = self.bytes - before + waiter.bytes;
+            self.small_bytes = self.small_bytes - if_small(before) + if_small(waiter.bytes);
         }
     }
 
@@ -178,6 +195,11 @@ impl<T> Waiting<T> {
     /// How many requests are on the list.
     pub(in crate::shard) fn len(&self) -> usize {
         self.waiters.len()
+    }
+
+    /// How many bytes the small requests hold.
+    pub(in crate::shard) fn small_bytes(&self) -> u64 {
+        self.small_bytes
     }
 
     /// How many bytes the requests hold.

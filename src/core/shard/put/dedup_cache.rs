@@ -70,6 +70,11 @@ pub(super) enum EarlierAttempt {
 }
 
 impl DedupCache {
+    /// The memory of the cached writes, in bytes.
+    pub(in crate::shard) fn bytes(&self) -> u64 {
+        self.bytes + (self.recent.len() * size_of::<CachedWrite>()) as u64
+    }
+
     /// Whether the cache has a write with this operation ID.
     #[inline]
     pub(in crate::shard) fn contains(&self, operation: u128) -> bool {

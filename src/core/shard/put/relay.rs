@@ -15,6 +15,7 @@ use ringdove_protocol::wire::{
     Frame, Header, Kind, Payload, PeerMessage, Recipient, Relay, RelayRef, Relayed, Store,
 };
 
+use super::delta_bytes;
 use crate::shard::core::Core;
 use crate::shard::in_flight::send_buffer::To;
 use crate::shard::replies::Head;
@@ -29,8 +30,10 @@ pub(in crate::shard) fn pass_on(
     // The relay's own epoch would let recipients answer for a replica set that has been replaced.
     let epoch =
         if holds(Rule::RelayIsFenced) { head.epoch } else { core.replica_set_epoch(head.slot) };
+    let bytes = delta_bytes(&store.delta) as u64;
     for Recipient { member, request } in recipients {
-        if may_receive(core, coordinator, member) {
+        // If the write needs a recipient whose lanes are full, its coordinator sends it directly.
+        if may_receive(core, coordinator, member) && core.room.lanes.has_room(member, bytes) {
             let relayed = Relayed { coordinator, epoch, store: store.clone() };
             core.send(member, Head { request, ..head }, Payload::Relayed(relayed));
         }

@@ -1,15 +1,17 @@
 //! Sending a write to the replicas, and to fallbacks that keep a hint for unreachable replicas (a
 //! sloppy quorum).
 //!
-//! Invariant: for each write, a fallback stands in for at most one replica.
+//! Invariant: for each write, a fallback stands in for at most one replica. A member whose lanes
+//! are full misses a write as if it were down, unless the level cannot be met without such members.
 
 use ringdove_protocol::ring::{MemberNumber, View};
 use ringdove_protocol::wire::WriteBatch;
 use ringdove_protocol::wire::{KeepHint, Payload, PeerMessage, Relay, Store, StoreReason};
 
 use super::routes::Routes;
-use super::{AckState, PutRequest, delta_bytes};
+use super::{AckState, PutRequest, ack_counts, delta_bytes};
 use crate::shard::core::Core;
+use crate::shard::in_flight::continuations::Ready;
 use crate::shard::replies::Head;
 
 /// How a write gets to the other replicas.
@@ -53,6 +55,9 @@ pub(super) fn replicate(
         let bytes = put.key.as_bytes().len() + delta_bytes(&put.delta);
         put.routes =
             Routes::begin(core, (id, slot), bytes, put.deadline, |core, to, recipients| {
+                if must_miss(core, put, to) {
+                    return core.ready.push_back(Ready::NotSent(to, id));
+                }
                 let relay = Relay { recipients, store: store_of(put) };
                 core.send(to, Head::key(put.token, id), Payload::Relay(relay));
             });
@@ -71,11 +76,32 @@ pub(super) fn replicate(
 
 /// Sends the write's delta to one member, under the request ID `id`.
 pub(super) fn send_delta(core: &mut Core, id: u64, put: &PutRequest, to: MemberNumber) {
+    if must_miss(core, put, to) {
+        return core.ready.push_back(Ready::NotSent(to, id));
+    }
     let message = match put.as_batch() {
         Some(batch) => Payload::WriteBatch(batch),
         None => PeerMessage::Store(store_of(put)).into(),
     };
     core.send(to, Head::key(put.token, id), message);
+}
+
+/// Whether a member's lanes are full, and the write can meet its level with replicas that have room.
+fn must_miss(core: &Core, put: &PutRequest, member: MemberNumber) -> bool {
+    let lanes = &core.room.lanes;
+    let Some(view) = core.view.as_ref().filter(|_| !lanes.is_empty()) else { return false };
+    let bytes = put.batch.as_ref().map_or(delta_bytes(&put.delta) as u64, |batch| batch.bytes());
+    let can_count = |replica: &&MemberNumber| {
+        let is_reached = match put.ack_states.get(replica) {
+            Some(AckState::Acked) => true,
+            Some(AckState::Unavailable) => false,
+            _ => put.as_replica && view.is_up(**replica) && lanes.has_room(**replica, bytes),
+        };
+        is_reached && put.is_in_scope(core, **replica) && ack_counts(core, put, **replica)
+    };
+    let replicas = view.ring.replica_set(put.slot());
+    !lanes.has_room(member, bytes)
+        && replicas.iter().filter(can_count).count() >= put.acks.needed().into()
 }
 
 fn store_of(put: &PutRequest) -> Store {
@@ -99,7 +125,7 @@ pub(super) fn send_hint(core: &mut Core, id: u64, put: &mut PutRequest, owed_to:
         let fits = |view: &View| {
             view.is_up(fallback) && !view.ring.replica_set(put.token.slot()).contains(&fallback)
         };
-        if core.view.as_ref().is_some_and(fits) {
+        if core.view.as_ref().is_some_and(fits) && !must_miss(core, put, fallback) {
             let hint = match put.as_batch() {
                 Some(batch) => Payload::WriteBatch(WriteBatch { owed_to: Some(owed_to), ..batch }),
                 None => PeerMessage::KeepHint(KeepHint {

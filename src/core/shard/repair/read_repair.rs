@@ -54,7 +54,10 @@ pub(in crate::shard) fn repair(
         joined.dots().filter(|dot| seen.dots().all(|has| has != *dot)).collect()
     };
     let lacking = answers.iter().map(|(member, seen)| (*member, lacks(seen)));
-    let lacking: Vec<_> = lacking.filter(|(_, dots)| !dots.is_empty()).collect();
+    // A full lane would drop the repair, so its values need not be loaded.
+    let has_room = |member| core.room.lanes.has_room(member, u64::MAX);
+    let lacking: Vec<_> =
+        lacking.filter(|(member, dots)| !dots.is_empty() && has_room(*member)).collect();
     // Repair is optional, because anti-entropy brings the same values. So it is skipped when the
     // disk is busy.
     if lacking.is_empty() || core.loads.len() >= core.config.loads_max {
