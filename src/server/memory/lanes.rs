@@ -19,8 +19,8 @@ use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::FRAME_BYTES_MAX;
 
 /// The most bytes of large frames for one member on any machine. More would delay its other frames
-/// for so long that its lanes count as stalled.
-const MEMBER_LARGE_BYTES_MAX: u64 = 32 << 20;
+/// for so long that forwarded writes time out, and its lanes count as stalled.
+const MEMBER_LARGE_BYTES_MAX: u64 = 16 << 20;
 /// The range of [`LaneMemory::buffer_bytes`].
 const BUFFER_BYTES_MIN: u64 = 16 << 10;
 const BUFFER_BYTES_MAX: u64 = 1 << 20;

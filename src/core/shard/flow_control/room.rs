@@ -25,9 +25,9 @@ pub(in crate::shard) const COPIES: u64 = 2;
 pub(in crate::shard) const RETRY_INTERVAL: Duration = Duration::from_millis(1);
 /// The most bytes of large values that a node coordinates at a time. More would only wait in the
 /// lanes, where they use up their timeouts and delay small requests.
-const NODE_WINDOW_BYTES: u64 = 32 << 20;
-/// The same for one shard, and for what it forwards to one member.
-const SHARD_WINDOW_BYTES: u64 = 16 << 20;
+const NODE_WINDOW_BYTES: u64 = 16 << 20;
+/// The same for one shard. It forwards at most half as much to one member.
+const SHARD_WINDOW_BYTES: u64 = 8 << 20;
 
 /// A node's memory for requests. All its shards get a clone.
 #[derive(Debug, Clone)]
