@@ -234,6 +234,23 @@ fn a_flood_is_refused_in_part_and_each_request_has_one_reply() {
 }
 
 #[test]
+fn many_clients_that_await_their_answers_wait_for_their_turn() {
+    const PIPELINE: u64 = 200;
+    let cluster = Cluster::start_with_few_requests(&[1]);
+    let client = cluster.client(0);
+    let put = |request| put_frame(&client, request, &format!("k{request}"));
+    let frames = Vec::from_iter((1..=PIPELINE).flat_map(put));
+    let mut clients = Vec::from_iter((0..60).map(|_| Raw::connect(cluster.addrs[0])));
+    clients.iter_mut().for_each(|raw| raw.stream.write_all(&frames).unwrap());
+    for raw in &mut clients {
+        for _ in 0..PIPELINE {
+            let message = raw.frame().unwrap().message;
+            assert!(matches!(message, Message::PutReply(_)), "{message:?}");
+        }
+    }
+}
+
+#[test]
 fn replies_for_a_client_that_does_not_read_are_bounded() {
     let cluster = Cluster::start(&[1, 1, 1]);
     let client = cluster.client(0);

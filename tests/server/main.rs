@@ -128,6 +128,18 @@ impl Cluster {
         Cluster::start_as(shards, tempfile::tempdir().unwrap(), None, options)
     }
 
+    /// Like [`Cluster::start`], but each shard refuses requests beyond 4,096 in flight.
+    fn start_with_few_requests(shards: &[u16]) -> Self {
+        let mut cluster = Cluster::start(shards);
+        cluster.nodes.iter_mut().filter_map(Option::take).for_each(Node::kill);
+        let limits = ringdove::server::Limits { requests: 4_096, ..Default::default() };
+        for node in 0..shards.len() {
+            cluster.start_node_as(node, &NodeConfig { limits, ..cluster.config(node) });
+        }
+        cluster.wait_until_whole();
+        cluster
+    }
+
     fn start_in(shards: &[u16], directory: TempDir, secrets: Option<PathBuf>) -> Self {
         Cluster::start_as(shards, directory, secrets, node_options())
     }

@@ -14,6 +14,7 @@ mod limits;
 mod lists;
 mod long_replies;
 mod monitoring;
+mod overload;
 mod pipelines;
 mod preferred;
 mod pubsub;

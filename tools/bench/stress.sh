@@ -10,7 +10,7 @@
 # of the tables is the median of all rounds.
 #
 # Expect high latencies in the overload, because the limits count requests: load shedding begins only
-# when a connection has more than 256 in flight, and each shard always admits 1,024.
+# when a connection has had more than 256 in flight for a second.
 #
 # RINGDOVE   the binary of the nodes; an optimised one is built when it is unset
 # CLIENT     the binary that measures (the same)

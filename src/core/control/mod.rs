@@ -452,6 +452,13 @@ impl Control {
         Some(members.view())
     }
 
+    /// The mean round-trip time of heartbeats to the most distant member that is up.
+    pub fn longest_round_trip(&self) -> Duration {
+        let Phase::Member(members) = &self.core.phase else { return Duration::ZERO };
+        let up = members.others.values().filter(|known| known.up);
+        up.filter_map(|known| known.round_trip.mean()).max().unwrap_or_default()
+    }
+
     /// Whether some member is known to have a newer ring than this node.
     pub fn is_behind(&self) -> bool {
         let Phase::Member(members) = &self.core.phase else { return false };

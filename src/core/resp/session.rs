@@ -362,6 +362,12 @@ impl Session {
         !self.commands.is_empty()
     }
 
+    /// The number of keys that the unfinished commands name.
+    #[inline]
+    pub fn keys_in_flight(&self) -> usize {
+        self.load.keys
+    }
+
     /// Records that the client sends no more commands. The connection closes after the last reply.
     pub fn finish(&mut self) {
         self.closing = true;

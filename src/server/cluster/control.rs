@@ -204,6 +204,7 @@ impl ControlLoop {
                 self.forecast_disk_space();
                 self.review_clients();
                 self.pass_on_shard_stats();
+                self.publish_round_trip();
                 self.renew_secrets();
                 // Heartbeats carry the durable log positions, so that peers can notice if this
                 // node's disk is rolled back.
@@ -333,6 +334,12 @@ impl ControlLoop {
         self.growth.record(now, log.bytes);
         let free = self.disk.usage().free_bytes;
         self.control.set_disk_full_in(free.and_then(|free| self.growth.time_until_full(free)));
+    }
+
+    /// Tells the drivers how distant the other members are, so that they allow more requests in flight.
+    fn publish_round_trip(&self) {
+        let round_trip = self.control.longest_round_trip();
+        self.context.drivers.iter().for_each(|driver| driver.set_round_trip(round_trip));
     }
 
     fn pass_on_shard_stats(&mut self) {

@@ -70,6 +70,8 @@ struct State {
     waiting: Option<SyncJob>,
     /// Whether the waiting job runs at once, whatever the interval.
     urgent: bool,
+    /// The moving average of the time of a job.
+    mean_time: Duration,
     end: Option<End>,
 }
 
@@ -96,7 +98,12 @@ impl Syncer {
         observers: Observers,
         done: impl Fn(Result<Batch, String>) + Send + 'static,
     ) -> io::Result<Self> {
-        let state = Mutex::new(State { waiting: None, urgent: false, end: None });
+        let state = Mutex::new(State {
+            waiting: None,
+            urgent: false,
+            end: None,
+            mean_time: Duration::ZERO,
+        });
         let queue = Arc::new(JobQueue { state, changed: Condvar::new() });
         let shared = Arc::clone(&queue);
         let work = move || work(&shared, mode.interval(), &observers, done);
@@ -130,6 +137,11 @@ impl Syncer {
         if !std::mem::replace(&mut self.queue.lock().urgent, true) {
             self.queue.changed.notify_one();
         }
+    }
+
+    /// How long recent fsyncs have taken.
+    pub(in crate::server) fn mean_time(&self) -> Duration {
+        self.queue.lock().mean_time
     }
 
     /// Runs the waiting job, then stops the thread. Blocks until then.
@@ -175,6 +187,8 @@ fn work(
             return done(Err(error.to_string()));
         }
         done(Ok(job.upto));
+        let mut state = queue.lock();
+        state.mean_time = (state.mean_time * 7 + last.elapsed()) / 8;
     }
 }
 

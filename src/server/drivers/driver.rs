@@ -3,7 +3,8 @@
 //! Each round does the following:
 //!
 //! 1. Wait for the sockets, the inbox or a deadline.
-//! 2. Read the waiting bytes into one shared buffer, and step the shard for each frame.
+//! 2. Read the waiting bytes into one shared buffer, and step the shard for each frame. Clients that
+//!    have more than there is room or time for wait for their turn.
 //! 3. Drain the inbox, and fire the timers.
 //! 4. Append to the log once, and hand the batch to the syncer.
 //! 5. Write once to each socket that has output.
@@ -28,7 +29,7 @@ use std::time::Duration;
 use mio::{Events, Poll, Token, Waker};
 use ringdove_core::resp::{self, Switches, Topology};
 use ringdove_core::shard::event::{Effect, Event, Now, ReservedConnection};
-use ringdove_core::shard::{Shard, ShardConfig};
+use ringdove_core::shard::{Round, Shard, ShardConfig};
 use ringdove_core::storage::{Batch, ReadJob, Store};
 use ringdove_protocol::wire::Response;
 
@@ -38,6 +39,7 @@ use super::index_writer::IndexWriter;
 use super::lane_buffers::LaneFlow;
 use super::log_appender::LogAppender;
 use super::memory_use::MemoryMeter;
+use super::overload::ClientTurns;
 use super::reported_events::ReportedEvents;
 use super::sockets::Sockets;
 use super::turn::Turn;
@@ -92,7 +94,7 @@ pub(in crate::server) struct Driver {
     /// While the node is stopping, this is dropped once no client waits for a reply.
     pub(in crate::server) drain_guard: Option<DrainGuard>,
     inbox: Inbox,
-    log: LogAppender,
+    pub(super) log: LogAppender,
     upkeep: UpkeepFile,
     memory_meter: MemoryMeter,
     pub(super) index: IndexWriter,
@@ -106,6 +108,8 @@ pub(in crate::server) struct Driver {
     pub(super) redis_requests: Vec<resp::Request>,
     /// The commands of Redis clients that travel in batches.
     pub(super) batches: Batches,
+    /// Decides which clients are read, and how far.
+    pub(super) turns: ClientTurns,
     /// Messages for other drivers, sent at the end of the round.
     pub(in crate::server) outbox: Vec<(u16, Completion)>,
     /// The IDs of the Redis connections whose commands can go on without waiting for an answer.
@@ -157,6 +161,7 @@ impl Driver {
         let background_readers =
             Pool::new(format!("copy-{}", context.number), READERS_MAX / 2, read.clone());
         let readers = Pool::new(format!("read-{}", context.number), READERS_MAX, read);
+        let turns = ClientTurns::new(&context.memory, &config);
         let mut shard = Shard::new(store, config);
         shard.share_clock(context.stamps.clone());
         shard.share_copy_budgets(context.memory.copies.clone());
@@ -195,6 +200,7 @@ impl Driver {
             effects: Vec::new(),
             redis_requests: Vec::new(),
             batches: Batches::new(shards),
+            turns,
             outbox: Vec::new(),
             scheduled_redis_clients: VecDeque::new(),
             must_append_again: false,
@@ -288,12 +294,16 @@ impl Driver {
         let has_work = self.sockets.busy()
             || self.must_append_again
             || self.batches.has_unsent()
+            || self.turns.has_work()
             || !self.scheduled_redis_clients.is_empty();
         let until = if has_work { Some(Duration::ZERO) } else { self.next_deadline() };
         let elapsed = self.context.clock.now().elapsed;
-        let left = std::mem::take(&mut self.sockets.has_unread_requests);
-        // Load shedding depends on how long rounds take, and on whether requests were left unread.
-        self.shard.worked(elapsed.saturating_sub(self.now.elapsed), left);
+        self.shard.worked(Round {
+            ended_at: elapsed,
+            time: elapsed.saturating_sub(self.now.elapsed),
+            has_backlog: std::mem::take(&mut self.sockets.has_unread_requests),
+            was_at_limit: self.turns.take_was_at_limit(),
+        });
         let timeout = until.map(|until| until.saturating_sub(elapsed));
         self.poll_timeout = timeout;
         self.context.counters.rounds.increment();
@@ -310,6 +320,7 @@ impl Driver {
             self.activity_gathers.next_deadline(),
             self.sockets.next_deadline(),
             self.lane_flow.next_deadline(self.now.elapsed),
+            self.turns.next_deadline(),
         ];
         let others = [self.log.next_deadline(), self.index.next_deadline(), self.lanes_expire];
         timers.into_iter().chain(others).flatten().min()
@@ -321,11 +332,11 @@ impl Driver {
         self.now_micros = self.now.elapsed.as_micros() as u64;
         self.notice_pause(system);
         self.sampler.tick(self.now.elapsed);
-        self.sockets.overloaded = self.shard.is_overloaded();
         self.resume_lanes();
+        self.begin_turns();
         // The poll is edge-triggered, so it does not report again what was left unread earlier.
         for at in self.sockets.take_to_read(self.now.elapsed) {
-            self.on_readable(at, true);
+            self.read_or_defer(at, true);
         }
         for event in events {
             let Token(at) = event.token();
@@ -340,9 +351,10 @@ impl Driver {
                 self.on_redis_hangup(at);
             }
             if event.is_readable() || event.is_read_closed() || event.is_error() {
-                self.on_readable(at, event.is_read_closed() || event.is_error());
+                self.read_or_defer(at, event.is_read_closed() || event.is_error());
             }
         }
+        self.serve_waiting_clients();
         self.send_batches();
         self.drain_inbox();
         self.fire_timers();
@@ -370,6 +382,7 @@ impl Driver {
             self.context.local_client.answer(request, message);
         }
         self.lane_flow.encoder.forget();
+        self.count_replies();
         self.sockets.write_dirty();
         Ok(())
     }

@@ -22,7 +22,8 @@ impl Driver {
             return self.read_commands(at, until_empty);
         }
         let mut buffer = std::mem::take(&mut self.buffer);
-        let mut turn = Turn::default();
+        let is_lane = self.sockets.connections.get_mut(at).is_some_and(|it| it.as_lane().is_some());
+        let mut turn = if is_lane { Turn::of_lane() } else { Turn::default() };
         for reads in 0.. {
             let pressure = self.sockets.pressure();
             let Some(connection) = self.sockets.connections.get_mut(at) else { break };
@@ -50,7 +51,16 @@ impl Driver {
                     self.handle_frame(at, Bytes::from(whole).into());
                 }
                 Ok(Filled::Kept { len, ended }) => {
-                    if ended {
+                    if ended && is_lane && len > 0 {
+                        // These may be the last replies of a member that stops. The next read
+                        // finds the end again.
+                        self.abandon_lane(at);
+                        self.handle_frames(at, &buffer[..len], &mut turn);
+                        self.flush_send_buffer();
+                        if !turn.was_over() {
+                            self.close(at, "the other end closed it");
+                        }
+                    } else if ended {
                         self.close(at, "the other end closed it");
                     } else if len > 0 {
                         self.handle_frames(at, &buffer[..len], &mut turn);
@@ -68,7 +78,7 @@ impl Driver {
         self.evict_largest_clients();
     }
 
-    /// Handles the complete frames in `bytes` until backpressure or the end of a client's turn
+    /// Handles the complete frames in `bytes` until backpressure or the end of the turn
     /// stops it, and keeps the rest.
     fn handle_frames(&mut self, at: usize, mut bytes: &[u8], turn: &mut Turn) {
         self.install_waiting_view();
@@ -95,7 +105,7 @@ impl Driver {
                 return connection.keep(bytes);
             }
             if turn.was_over() {
-                return connection.keep(bytes);
+                return self.keep_for_next_turn(at, bytes);
             }
             let is_client = matches!(connection.role, Role::Client(_));
             let header = match wire::peek(bytes) {
@@ -103,10 +113,14 @@ impl Driver {
                 Err(malformed) => return self.malformed(at, 0, &malformed.to_string()),
             };
             let Some(header) = header else { return connection.keep(bytes) };
+            if is_client && !self.admits_frame() {
+                turn.end();
+                return self.keep_for_next_turn(at, bytes);
+            }
             let (frame, rest) = bytes.split_at(header.frame_bytes());
             if !self.fast_frame(at, &header, frame) {
                 self.handle_frame(at, BytesMut::from(frame));
-                if is_client && turn.is_over() {
+                if turn.is_over() {
                     self.sockets.schedule_read(at);
                 }
             } else if self.shard.send_buffer().size() >= SEND_BUFFER_BYTES_MAX {
@@ -141,6 +155,7 @@ impl Driver {
     pub(in crate::server) fn close(&mut self, at: usize, why: &str) {
         self.end_subscriptions(at);
         self.end_waits_of(at);
+        self.turns.remove(at);
         let id = self.sockets.connections.id(at);
         let Some(connection) = self.sockets.remove(at) else { return };
         match &connection.role {

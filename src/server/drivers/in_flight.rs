@@ -131,6 +131,16 @@ impl InFlightRequests {
         self.requests.iter().filter(|(_, entry)| entry.is_wait()).map(|(request, _)| *request)
     }
 
+    /// The number of requests in flight that do not wait for a change.
+    pub(in crate::server) fn active(&self) -> usize {
+        self.requests.len() - self.waits
+    }
+
+    /// How many more requests the client may have in flight.
+    pub(in crate::server) fn room(&self) -> usize {
+        MAX_CLIENT_REQUESTS.saturating_sub(self.active())
+    }
+
     /// The number of requests in flight.
     pub(in crate::server) fn len(&self) -> usize {
         self.requests.len()

@@ -2,7 +2,7 @@
 //! at a time, without decoding them.
 //!
 //! Invariant: a shed request has no effect, and gets one reply. Not here: when a shard is
-//! overloaded (`shard::flow_control::load_shedding`).
+//! overloaded (`shard::flow_control::load_shedding`), and how many requests it admits (`overload`).
 
 use std::time::Duration;
 
@@ -12,6 +12,33 @@ use super::connection::Role;
 use super::driver::Driver;
 
 impl Driver {
+    /// Whether the client that is being read may begin one more request. If not, the request waits.
+    #[inline]
+    pub(super) fn admits_frame(&mut self) -> bool {
+        // While load is shed, only those frames come this far that are admitted or are never shed.
+        if self.turns.allowance() == 0 && !self.sockets.overloaded {
+            self.turns.deny();
+            return false;
+        }
+        self.turns.spend(1);
+        true
+    }
+
+    /// Keeps the frames that must wait for a connection's next turn, and notes if a client has thereby
+    /// sent more requests than it may have in flight.
+    pub(super) fn keep_for_next_turn(&mut self, at: usize, bytes: &[u8]) {
+        let Some(connection) = self.sockets.connections.get_mut(at) else { return };
+        if let Role::Client(in_flight) = &connection.role {
+            let mut rest = bytes;
+            let mut frames = std::iter::from_fn(|| {
+                rest = rest.get(wire::peek(rest).ok()??.frame_bytes()..)?;
+                Some(())
+            });
+            self.sockets.has_unread_requests |= frames.nth(in_flight.room()).is_some();
+        }
+        connection.keep(bytes);
+    }
+
     /// Sheds the reads and writes at the start of a client's bytes, unless there is room for the
     /// first one. Returns the remaining bytes.
     pub(in crate::server) fn shed_excess_requests<'a>(
@@ -25,7 +52,7 @@ impl Driver {
         let is_client = matches!(connection.role, Role::Client(_));
         if !(is_read
             && is_client
-            && (self.shard.is_full(self.now) || connection.is_at_request_limit()))
+            && (self.turns.allowance() == 0 || connection.is_at_request_limit()))
         {
             return all;
         }
@@ -43,6 +70,7 @@ impl Driver {
             timings.record_single_writer(spec.label, RequestOutcome::Refused, Duration::ZERO);
             self.context.counters.client_frames.add_single_writer(1);
             self.context.counters.frames_out.add_single_writer(1);
+            self.turns.deny();
             bytes = rest;
         }
         self.sockets.mark_dirty(at);

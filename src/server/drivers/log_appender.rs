@@ -109,6 +109,14 @@ impl LogAppender {
         self.segment_worker.next_deadline().into_iter().chain(self.retry_at).min()
     }
 
+    /// How long an acknowledgement waits for one fsync.
+    pub(in crate::server) fn fsync_delay(&self) -> Duration {
+        match self.context.sync {
+            SyncMode::Always => self.syncer.mean_time(),
+            SyncMode::Interval(_) | SyncMode::Os => Duration::ZERO,
+        }
+    }
+
     /// Whether staged data may be appended now, or must wait for the next retry or for an fsync.
     pub(in crate::server) fn may_append(&mut self, shard: &Shard, now: Duration) -> bool {
         let is_poisoned = shard.store().poisoned().is_some();

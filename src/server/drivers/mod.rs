@@ -14,6 +14,7 @@
 //!   their scripts.
 //! - `shared_messages` counts the messages that subscribers share, and `reported_events` drops repeated
 //!   notifications. `turn` limits how long one client is served at a time.
+//! - `overload` limits the commands that all clients have in flight, and `reading` reads them in turn.
 //! - `revocation` closes connections whose credentials are no longer valid, and `vanished_clients`
 //!   those whose machine has gone.
 
@@ -36,6 +37,8 @@ mod load_shedding;
 pub(super) mod log_appender;
 pub(super) mod members;
 mod memory_use;
+mod overload;
+mod reading;
 pub(super) mod redis;
 mod redis_batches;
 mod redis_broker;

@@ -20,7 +20,7 @@ use ringdove_core::shard::event::Origin;
 use ringdove_io::security::TokenError;
 use ringdove_protocol::wire::{FailureReason, Response, SideEffect};
 
-use super::connection::Connection;
+use super::connection::{BUFFER_BYTES, Connection};
 use super::driver::Driver;
 use super::frames::MAX_READS_PER_ROUND;
 use super::in_flight::InFlight;
@@ -57,6 +57,19 @@ fn node_stats(context: &DriverContext, uptime: Duration) -> NodeStats {
         bytes_out: sum(|counters| counters.bytes_out.get()),
         expired_keys: context.drivers.iter().map(|driver| driver.stats().expired_keys).sum(),
     }
+}
+
+/// Why a client's commands have stopped running.
+#[derive(Debug, Clone, Copy)]
+enum Pause {
+    /// The next command is incomplete, and has at least this many bytes.
+    NeedsInput(usize),
+    /// The connection accepts no commands now.
+    Busy,
+    /// The client has used up its time in this round.
+    TurnOver,
+    /// The client has used up its allowance of commands, and waits for its next turn.
+    Denied,
 }
 
 impl Driver {
@@ -121,21 +134,28 @@ impl Driver {
         let mut more = true;
         let mut turn = Turn::default();
         for reads in 0.. {
-            if self.run_commands(at, &mut turn) {
-                self.sockets.schedule_read(at);
-                break;
-            }
+            let most = match self.run_commands(at, &mut turn) {
+                Pause::NeedsInput(needed) => self.turns.read_size(needed),
+                Pause::Busy => usize::MAX,
+                Pause::TurnOver => {
+                    self.sockets.schedule_read(at);
+                    break;
+                }
+                Pause::Denied => {
+                    self.turns.deny();
+                    break;
+                }
+            };
             if !self.wants_input(at) || !more {
                 break;
             }
-            // An overloaded node must first finish what it has accepted.
-            if reads == if self.sockets.overloaded { 1 } else { MAX_READS_PER_ROUND } {
+            if reads == MAX_READS_PER_ROUND {
                 self.sockets.schedule_read(at);
                 break;
             }
             let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-            match connection.receive_commands(&mut self.buffer, until_empty, &self.context.counters)
-            {
+            let buffer = &mut self.buffer[..most.min(BUFFER_BYTES)];
+            match connection.receive_commands(buffer, until_empty, &self.context.counters) {
                 Ok(has_more) => more = has_more,
                 Err(error) => return self.close(at, &error.to_string()),
             }
@@ -200,25 +220,30 @@ impl Driver {
         false
     }
 
-    /// Runs the complete commands in the input, as many as may be in flight. Returns whether it
-    /// stopped because the client has used up its turn.
-    fn run_commands(&mut self, at: usize, turn: &mut Turn) -> bool {
+    /// Runs the complete commands in the input, as many as may be in flight.
+    fn run_commands(&mut self, at: usize, turn: &mut Turn) -> Pause {
         loop {
             let pressure = self.sockets.pressure();
-            let Some(connection) = self.sockets.connections.get_mut(at) else { return false };
+            let Some(connection) = self.sockets.connections.get_mut(at) else { return Pause::Busy };
             if !connection.accepts_commands(pressure) {
-                return false;
+                return Pause::Busy;
             }
             let most = if connection.access.is_unauthenticated() {
                 MAX_UNAUTHENTICATED_COMMAND_BYTES
             } else {
                 usize::MAX
             };
-            let Some((redis, _)) = connection.as_redis() else { return false };
+            let Some((redis, _)) = connection.as_redis() else { return Pause::Busy };
+            // A command that has partly been parsed is finished, so that an upload needs no turns.
+            if self.turns.allowance() == 0
+                && (redis.deferred.is_some() || !redis.input.next_commands().is_empty())
+            {
+                return Pause::Denied;
+            }
             if let Some((arguments, _)) = redis.deferred.take() {
                 self.run_command(at, arguments);
                 if self.continue_commands(at, turn) {
-                    return true;
+                    return Pause::TurnOver;
                 }
                 continue;
             }
@@ -227,7 +252,7 @@ impl Driver {
             }
             let connection = self.sockets.connections.get_mut(at);
             let Some((redis, out)) = connection.and_then(Connection::as_redis) else {
-                return false;
+                return Pause::Busy;
             };
             match redis.input.parse() {
                 Ok(Parsed::Command(arguments, len)) if redis.session.must_wait(&arguments) => {
@@ -236,7 +261,7 @@ impl Driver {
                 Ok(Parsed::Command(arguments, _)) => {
                     self.run_command(at, arguments);
                     if self.continue_commands(at, turn) {
-                        return true;
+                        return Pause::TurnOver;
                     }
                 }
                 Ok(Parsed::Needs(needs)) if needs > most => {
@@ -245,20 +270,21 @@ impl Driver {
                     let error = ProtocolError(words.to_owned());
                     redis.session.end(&error, out);
                     self.replied(at);
-                    return false;
+                    return Pause::Busy;
                 }
-                Ok(Parsed::Needs(_)) => return false,
+                Ok(Parsed::Needs(needs)) => return Pause::NeedsInput(needs),
                 Err(error) => {
                     redis.session.end(&error, out);
                     self.context.counters.clients_refused.increment();
                     self.replied(at);
-                    return false;
+                    return Pause::Busy;
                 }
             }
         }
     }
 
     fn run_command(&mut self, at: usize, arguments: Arguments) {
+        self.turns.spend(1);
         self.change_login(at, &arguments);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let Some((redis, out)) = connection.as_redis() else { return };
@@ -297,13 +323,18 @@ impl Driver {
         if redis.session.uses_channels() {
             self.serve_channels(at);
         }
+        self.count_in_flight(at);
         self.account_replies(at);
         self.report_drained();
     }
 
-    /// Gives a turn to each client whose commands can go on.
+    /// Gives a turn to each client whose commands can go on, while the round has time.
     pub(in crate::server) fn continue_redis_clients(&mut self) {
+        let mut round = Turn::of_round();
         for _ in 0..self.scheduled_redis_clients.len() {
+            if round.is_over() {
+                return;
+            }
             let Some(id) = self.scheduled_redis_clients.pop_front() else { return };
             let Some(at) = self.sockets.connections.index_of(id) else { continue };
             self.continue_commands(at, &mut Turn::default());

@@ -19,8 +19,8 @@ use super::driver::Driver;
 use crate::server::queues::inbox::Completion;
 
 impl Driver {
-    /// Moves the commands at the front of a client's input into the batches, as long as they qualify.
-    /// Returns whether it has moved any.
+    /// Moves the commands at the front of a client's input into the batches, as long as they qualify
+    /// and the client's allowance lasts. Returns whether it has moved any.
     pub(super) fn batch_commands(&mut self, at: usize) -> bool {
         let id = self.sockets.connections.id(at);
         let Some(Connection { role: Role::Redis(redis), access, .. }) =
@@ -40,7 +40,10 @@ impl Driver {
         let mut taken = 0;
         let mut count = 0;
         let mut is_full = false;
-        while let Some(command) = next.filter(|_| !is_full && !session.is_busy()) {
+        let allowance = self.turns.allowance();
+        while let Some(command) =
+            next.filter(|_| !is_full && count < allowance && !session.is_busy())
+        {
             command.put_key(session.bucket(), key);
             let role =
                 if command.access.writes() { RequiredRole::Write } else { RequiredRole::Read };
@@ -64,7 +67,9 @@ impl Driver {
             next = Batchable::of(&input[taken..]);
         }
         redis.input.skip(taken);
-        self.context.counters.client_frames.add_single_writer(count);
+        self.context.counters.client_frames.add_single_writer(count as u64);
+        self.turns.spend(count);
+        self.count_in_flight(at);
         if is_full {
             self.send_batches();
         }

@@ -239,6 +239,11 @@ impl Sockets {
         }
     }
 
+    /// The connections that will be written at the end of the round.
+    pub(in crate::server) fn dirty(&self) -> &[usize] {
+        &self.dirty
+    }
+
     pub(in crate::server) fn writable(&mut self, at: usize) {
         if self.connections.get_mut(at).is_some_and(|connection| connection.unsent() > 0) {
             self.mark_dirty(at);

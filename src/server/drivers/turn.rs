@@ -7,6 +7,9 @@ use std::time::{Duration, Instant};
 
 /// Long enough for hundreds of small requests, which then still share one append and one write.
 const TURN: Duration = Duration::from_millis(2);
+/// The time of one round for a list of clients. Without it, a round would grow with their number, and
+/// other members would take this node for silent.
+const ROUND: Duration = Duration::from_millis(10);
 
 /// The time for one source of work. It begins at the first check, so that a turn always makes
 /// progress, and the fast path need not read the clock.
@@ -22,6 +25,22 @@ impl Turn {
     /// A turn that is longer by this time.
     pub(super) fn extended_by(extra: Duration) -> Self {
         Turn { extra, ..Turn::default() }
+    }
+
+    /// The time for all clients of a list.
+    pub(super) fn of_round() -> Self {
+        Turn::extended_by(ROUND - TURN)
+    }
+
+    /// The turn of a member's lane. It is longer than all clients get in a round, because its frames
+    /// finish work that has been admitted.
+    pub(super) fn of_lane() -> Self {
+        Turn::extended_by(2 * ROUND)
+    }
+
+    /// Ends the turn early.
+    pub(super) fn end(&mut self) {
+        self.was_over = true;
     }
 
     /// Whether the remaining work must wait for the next round.

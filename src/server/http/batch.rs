@@ -71,6 +71,7 @@ pub(super) async fn answer(
         in_flight: VecDeque::new(),
         bytes: 0,
         window: INITIAL_WINDOW,
+        node_window: 0,
         largest: 1,
         final_error: None,
     };
@@ -108,6 +109,8 @@ struct Batch {
     /// The bytes of the lines in flight.
     bytes: usize,
     window: usize,
+    /// The window that the requests of all HTTP clients leave for this batch.
+    node_window: usize,
     /// The size of the largest answer so far.
     largest: usize,
     /// The error that ends the batch, after all other answers.
@@ -220,12 +223,13 @@ impl Batch {
     /// Whether another request may be started.
     fn may_start(&self) -> bool {
         // Assume that every answer in flight is as large as the largest one so far.
-        let most = self.window.min(WINDOW_BYTES / self.largest).max(1);
+        let most = self.window.min(self.node_window).min(WINDOW_BYTES / self.largest).max(1);
         self.next.is_none() && self.in_flight.len() < most && self.bytes < WINDOW_BYTES
     }
 
     /// Starts requests while there are complete lines and the window has room.
     fn start_all(&mut self) {
+        self.node_window = self.in_flight.len() + self.context.local_client.room();
         if let Some((message, asked, bytes)) = self.next.take() {
             self.start(message, asked, bytes);
         }

@@ -17,8 +17,9 @@
 //! - Published messages reserve their bytes first (`subscribers`).
 
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender};
 use ringdove_core::resp::Topology;
@@ -197,7 +198,7 @@ pub(in crate::server) struct ShardStats {
     pub(in crate::server) copied: u64,
     pub(in crate::server) log: LogStats,
     /// See [`Shard::delayed`](ringdove_core::shard::Shard::delayed).
-    pub(in crate::server) delayed: std::time::Duration,
+    pub(in crate::server) delayed: Duration,
     /// The number of keys with a value.
     pub(in crate::server) keys: u64,
     /// Whether the shard has no memory for new keys.
@@ -218,6 +219,7 @@ struct InboxState {
     /// Whether the driver has been woken since it last read its inbox.
     woken: AtomicBool,
     waker: mio::Waker,
+    round_trip_micros: AtomicU64,
     counters: Arc<Counters>,
     timings: Timings,
     redis_timings: Timings,
@@ -262,6 +264,7 @@ pub(in crate::server) fn inbox(waker: mio::Waker, counters: Arc<Counters>) -> (M
         stats,
         woken,
         waker,
+        round_trip_micros: AtomicU64::new(0),
         counters,
         timings: Timings::default(),
         redis_timings: Timings::default(),
@@ -306,6 +309,16 @@ impl Mailbox {
     /// The statistics of the driver's shard, as of its last round.
     pub(in crate::server) fn stats(&self) -> ShardStats {
         *self.shared.stats.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Publishes the round-trip time to the most distant member.
+    pub(in crate::server) fn set_round_trip(&self, time: Duration) {
+        self.shared.round_trip_micros.store(time.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    /// The round-trip time to the most distant member.
+    pub(in crate::server) fn round_trip(&self) -> Duration {
+        Duration::from_micros(self.shared.round_trip_micros.load(Ordering::Relaxed))
     }
 
     /// The counters of the driver.

@@ -7,13 +7,17 @@
 //! ends in that way has an unknown outcome. Not here: routing (`state/local_dispatch.rs`),
 //! and limits on callers.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ringdove_core::shard::event::Origin;
 use ringdove_protocol::wire::{Frame, Request, Response};
 
 use super::inbox::{Completion, Mailbox};
+
+/// How many requests may be in flight before callers stop pipelining theirs. It is far below the capacity
+/// of a driver's inbox, and of the memory for requests on the smallest node.
+const PIPELINED_REQUESTS_MAX: usize = 2_048;
 
 /// The in-process requests that are in flight.
 #[derive(Debug, Default)]
@@ -23,6 +27,8 @@ pub(in crate::server) struct LocalClient(Mutex<PendingRequests>);
 struct PendingRequests {
     last: u64,
     waiting: HashMap<u64, async_channel::Sender<Response>>,
+    /// Those of the requests that wait for a change.
+    waits: HashSet<u64>,
     closed: bool,
 }
 
@@ -83,9 +89,22 @@ impl LocalClient {
 
     /// Hands a reply to the task that waits for it, if that task is still waiting.
     pub(in crate::server) fn answer(&self, request: u64, message: Response) {
-        if let Some(reply_to) = self.lock().waiting.remove(&request) {
+        let mut open = self.lock();
+        open.waits.remove(&request);
+        if let Some(reply_to) = open.waiting.remove(&request) {
             let _ = reply_to.try_send(message);
         }
+    }
+
+    /// Records that a request waits for a change, and so takes no capacity.
+    pub(in crate::server) fn note_wait(&self, request: u64) {
+        self.lock().waits.insert(request);
+    }
+
+    /// How many more requests may be begun by callers that have one in flight already.
+    pub(in crate::server) fn room(&self) -> usize {
+        let open = self.lock();
+        (PIPELINED_REQUESTS_MAX + open.waits.len()).saturating_sub(open.waiting.len())
     }
 
     /// Whether any request is in flight.

@@ -47,6 +47,7 @@ fn send(
             context.drivers[usize::from(driver)].request(origin(driver), frame)
         }
         Destination::Wait(frame) => {
+            context.local_client.note_wait(request);
             answer.send_wait(&context.drivers, origin(frame.slot.shard(context.shards)), frame);
             true
         }

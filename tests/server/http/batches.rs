@@ -107,3 +107,21 @@ fn a_batch_in_another_encoding_is_read_or_refused_by_its_cause() {
         "{answer}"
     );
 }
+
+#[test]
+fn many_batches_together_stay_within_the_requests_of_a_shard() {
+    let cluster = Cluster::start_with_few_requests(&[1]);
+    let mut clients = Vec::from_iter((0..120).map(|_| Http::to(cluster.addrs[0])));
+    // With long rounds, the lines of all batches are in flight together.
+    cluster.links.set_delay(cluster.addrs[0], Some(std::time::Duration::from_millis(50)));
+    for (client, http) in clients.iter_mut().enumerate() {
+        let line = |key| format!("{{\"op\":\"put\",\"key\":\"{client}-{key}\",\"value\":\"v\"}}\n");
+        let lines: String = (0..128).map(line).collect();
+        let ndjson = ("content-type", "application/x-ndjson");
+        http.begin("POST /v1/kv/default", &[ndjson], lines.as_bytes());
+    }
+    for http in &mut clients {
+        let text = http.answer(false).text();
+        assert_eq!(text.matches("\"outcome\":\"ok\"").count(), 128, "{text}");
+    }
+}

@@ -398,6 +398,11 @@ impl RoundTrip {
         }
     }
 
+    /// `None` before the first sample.
+    pub fn mean(&self) -> Option<Duration> {
+        self.mean
+    }
+
     /// The time after which an ack counts as late; `None` before the first sample.
     pub fn timeout(&self) -> Option<Duration> {
         self.mean.map(|mean| mean + self.deviation * 4)

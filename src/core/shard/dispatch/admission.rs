@@ -3,8 +3,6 @@
 //! Invariant: a refused request has no effect. Not here: refusals that depend on the state of the
 //! key's replicas (`put`, `get`).
 
-use std::time::Duration;
-
 use ringdove_protocol::causality::DotSet;
 use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
 use ringdove_protocol::ring::{Token, View};
@@ -16,12 +14,11 @@ use ringdove_protocol::wire::{
 };
 
 use crate::shard::Shard;
-use crate::shard::event::Now;
+use crate::shard::flow_control::load_shedding::Round;
 use crate::shard::forward::reconnect::Admitted;
 use crate::shard::forward::{RoutedRequest, can_coordinate};
 use crate::shard::get::Purpose;
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
-use crate::shard::metrics::Metrics;
 use crate::shard::quorum::zones;
 use crate::shard::replies::{Head, ReplyTo};
 use crate::shard::watch::WatchTerms;
@@ -52,8 +49,7 @@ impl Shard {
         let (requests, held) = self.admitted();
         self.note_load(requests, held);
         let unsynced = self.core.unsynced.len();
-        // These limits bound memory and always apply. The adaptive limit below bounds the queueing
-        // delay, and applies only during an overload.
+        // These limits bound memory. The drivers bound the queueing delay.
         if requests >= self.core.config.requests_max
             || held + bytes as u64 > self.core.config.request_bytes_max
             || unsynced >= self.core.config.unsynced_max
@@ -62,10 +58,6 @@ impl Shard {
             return Err(
                 literal::InFlightLimit { requests, bytes: held, awaiting_fsync: unsynced }.build()
             );
-        }
-        if !self.is_below_request_limit(requests) {
-            self.core.metrics.overloads += 1;
-            return Err(FailureReason::Overloaded);
         }
         Ok(())
     }
@@ -81,7 +73,6 @@ impl Shard {
             && requests + commands <= config.requests_max
             && held + bytes as u64 <= config.request_bytes_max
             && self.core.unsynced.len() + commands <= config.unsynced_max
-            && self.is_below_request_limit(requests)
     }
 
     /// How many requests count against the limits, and the bytes in flight. Removals of expired
@@ -90,20 +81,6 @@ impl Shard {
     fn admitted(&self) -> (usize, u64) {
         let (requests, bytes) = self.in_flight();
         (requests.saturating_sub(self.removals.count()), bytes)
-    }
-
-    /// Whether load shedding admits one more request when this many are in flight.
-    fn is_below_request_limit(&mut self, requests: usize) -> bool {
-        let Metrics { puts, gets, forwards, .. } = self.core.metrics;
-        self.core.load_shedder.admits(self.core.now.elapsed, puts + gets + forwards, requests)
-    }
-
-    /// Whether load shedding would refuse the next request.
-    pub fn is_full(&mut self, now: Now) -> bool {
-        self.is_overloaded() && {
-            self.core.now = now;
-            !self.is_below_request_limit(self.admitted().0)
-        }
     }
 
     /// Whether the shard is shedding load. While it is, the driver also refuses the excess requests
@@ -126,10 +103,9 @@ impl Shard {
             .expect("a few words fit into a frame");
     }
 
-    /// Records how long the driver has worked since it last waited for anything. `left` says
-    /// whether it left requests in its sockets because their clients had reached their limits.
-    pub fn worked(&mut self, time: Duration, left: bool) {
-        self.core.load_shedder.record_round(time, left);
+    /// Records what the driver has done since it last waited for anything.
+    pub fn worked(&mut self, round: Round) {
+        self.core.load_shedder.record_round(round);
     }
 
     /// Handles a request that a client has sent, or that a member has forwarded: refuses it,

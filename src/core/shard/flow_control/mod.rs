@@ -1,6 +1,6 @@
 //! Flow control: the decisions that keep latency low when a node or one of its peers is busy.
 //!
-//! - `load_shedding` rejects requests that would wait too long.
+//! - `load_shedding` decides when requests are rejected, because they would wait too long.
 //! - `rejection` keeps the encoded answer to such requests, so that it costs little.
 //! - `room` tracks the memory and the lanes that requests wait for, with a `shared_limit` for what
 //!   all shards use.

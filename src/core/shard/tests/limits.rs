@@ -123,34 +123,6 @@ fn removals_of_expired_values_leave_room_for_clients() {
 }
 
 #[test]
-fn a_busy_shard_sheds_requests_that_it_could_not_answer_soon() {
-    let mut cluster = Cluster::new(Plan::default());
-    // The answers of other nodes are lost, so that all requests stay in flight.
-    cluster.cut.extend((2..=5).map(|node| (node, 1)));
-    let mut sent = 0;
-    let mut send = |cluster: &mut Cluster| {
-        sent += 1;
-        cluster.client(1, frame(sent, put(&format!("k{sent}"), 1)));
-        code(cluster, sent)
-    };
-    for _ in 0..1_100 {
-        assert_eq!(send(&mut cluster), None, "the shard has time");
-    }
-    let mut rounds = 0;
-    let refused = std::iter::repeat_with(|| {
-        rounds += 1;
-        cluster.work(1, Duration::from_millis(50));
-        send(&mut cluster)
-    });
-    let refused = refused.take(100).flatten().next();
-    assert_eq!((refused, rounds), (Some(FailureCode::Overloaded), 21), "after a second");
-    let shard = cluster.shard(1, Token::of(&put("k1", 1).key).slot());
-    assert_eq!(shard.metrics().overloads, 1);
-    cluster.wait(Duration::from_secs(2));
-    assert_eq!(send(&mut cluster), None, "nothing is in flight any more");
-}
-
-#[test]
 fn a_value_that_is_too_large_is_refused() {
     let mut cluster = Cluster::new(Plan::default());
     cluster.client(1, frame(1, put("k", VALUE_BYTES_MAX + 1)));

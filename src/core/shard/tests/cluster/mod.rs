@@ -560,15 +560,6 @@ impl Cluster {
         })
     }
 
-    /// Lets time pass in which the driver of a node's shards is busy without a pause.
-    pub(in crate::shard) fn work(&mut self, node: u16, time: Duration) {
-        let shards = self.hosts.iter_mut().filter(|((of, _), _)| *of == node);
-        shards
-            .filter_map(|(_, host)| host.shard.as_mut())
-            .for_each(|shard| shard.worked(time, true));
-        self.now += time;
-    }
-
     /// Lets time pass, and everything that falls due in it happen.
     pub(in crate::shard) fn wait(&mut self, time: Duration) {
         let end = self.now + time;
