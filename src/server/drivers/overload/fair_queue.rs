@@ -8,7 +8,8 @@
 //! - Short pipelines have a small reserve of their own, like the sparse flows of FQ-CoDel (RFC 8290).
 //! - Commands that take several times the target delay are *overdue*: they wait for a node that is slow
 //!   or dead. They no longer count against the limit, but hold back the clients whose own commands have
-//!   been overdue. Those would only lengthen the queue at that node.
+//!   been overdue. Those would only lengthen the queue at that node. If it has stopped answering, they
+//!   go on with single commands, until one is answered in time.
 //!
 //! Clients are known by the index of their connection. Not here: the size of the limit (`limit`).
 
@@ -83,6 +84,8 @@ pub(in crate::server::drivers) struct FairQueue {
     by_age: [[usize; 2]; 2],
     period: u64,
     period_ends: Duration,
+    /// The period in which an overdue command was last answered.
+    late_answer_period: u64,
     now: Duration,
 }
 
@@ -96,6 +99,7 @@ impl FairQueue {
             by_age: [[0; 2]; 2],
             period: 0,
             period_ends: Duration::ZERO,
+            late_answer_period: 0,
             now: Duration::ZERO,
         }
     }
@@ -138,6 +142,9 @@ impl FairQueue {
             client.period = self.period;
         } else {
             client.was_answered_in_time = !self.is_overdue(&before);
+            if !client.was_answered_in_time {
+                self.late_answer_period = self.period;
+            }
             self.limit.on_completed(before.in_flight - in_flight);
         }
         if let Some(count) = self.count_of(&before) {
@@ -242,7 +249,8 @@ impl FairQueue {
         self.clients[at].is_waiting = false;
         self.clients[at].next_pool = Pool::Limit;
         // A turn may exceed the room that is left. Otherwise the same clients could always get less.
-        let commands = share.max(TURN_COMMANDS_MIN.min(self.margin()));
+        let full_turn = share.max(TURN_COMMANDS_MIN.min(self.margin()));
+        let commands = if self.may_go_on(&self.clients[at]) { full_turn } else { 1 };
         Some(ClientTurn { at, commands, waited: self.now - since })
     }
 
@@ -250,7 +258,12 @@ impl FairQueue {
         if self.waiting.is_empty() || !self.has_room() {
             return None;
         }
-        self.waiting.iter().position(|waiter| self.may_go_on(&self.clients[waiter.at]))
+        // Overdue commands that are not answered at all free no room until they time out.
+        let are_stuck = self.late_answer_period + 1 < self.period;
+        self.waiting.iter().position(|waiter| {
+            let client = &self.clients[waiter.at];
+            self.may_go_on(client) || are_stuck && client.in_flight == 0
+        })
     }
 
     /// The size of the reserve, and how many overdue commands hold clients back.

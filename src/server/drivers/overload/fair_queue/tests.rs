@@ -115,6 +115,17 @@ fn commands_for_a_dead_node_hold_back_only_the_clients_that_have_sent_them() {
 }
 
 #[test]
+fn one_late_reply_does_not_hold_a_client_back_until_a_dead_node_has_timed_out() {
+    let mut model = Model::flooded_by(100);
+    model.queue.set_in_flight(OTHER, 1);
+    model.run(100, 0);
+    model.queue.set_in_flight(OTHER, 0);
+    model.run(100, 0);
+    model.queue.enqueue(OTHER);
+    assert_eq!(model.queue.next_turn().map(|turn| (turn.at, turn.commands)), Some((OTHER, 1)));
+}
+
+#[test]
 fn closed_connections_leave_nothing_behind() {
     let mut model = Model::flooded_by(100);
     (0..100).for_each(|at| model.queue.remove(at));
