@@ -9,6 +9,7 @@ use ringdove::server::{NodeConfig, back_up};
 use ringdove_core::storage::{BackupError, lacks_room};
 use ringdove_protocol::wire::{Answer, FailureCode, Level, ProposedChange, Question, Status};
 
+use super::hints::{finding, metric};
 use super::redis::{Redis, Reply};
 use super::salvage::{damage, set_aside};
 use super::tools::output_of;
@@ -129,11 +130,8 @@ fn a_full_disk_refuses_writes_and_takes_them_again_once_there_is_space() {
     node.stop();
 }
 
-#[test]
-#[ignore = "needs root, to mount a small file system"]
-fn a_leave_that_does_not_fit_waits_without_taking_the_space_of_clients_and_can_be_aborted() {
-    let disk = SmallDisk::mount(80 << 20);
-    let mut cluster = Cluster::start(&[1; 4]);
+fn cluster_with_first_node_on(disk: &SmallDisk, nodes: usize) -> Cluster {
+    let mut cluster = Cluster::start(&vec![1; nodes]);
     cluster.nodes[0].take().unwrap().stop();
     let data = disk.0.path().join("n0");
     output_of(Command::new("mv").args([&cluster.config(0).data, &data]));
@@ -142,6 +140,79 @@ fn a_leave_that_does_not_fit_waits_without_taking_the_space_of_clients_and_can_b
     cluster.start_node_as(0, &moved);
     cluster.wait_until_whole();
     cluster.wait_until_caught_up(0);
+    cluster
+}
+
+#[test]
+#[ignore = "needs root, to mount a small file system"]
+fn a_history_that_does_not_fit_on_one_disk_waits_at_the_headroom_and_goes_on_when_it_has_grown() {
+    let disk = SmallDisk::mount(50 << 20);
+    let mut cluster = cluster_with_first_node_on(&disk, 3);
+    let (client, value) = (cluster.client(1), "v".repeat(80_000));
+    (0..450).for_each(|number| put(&client, &format!("k{number}"), &value, Level::All));
+
+    let mut set = ringdove_command();
+    set.args(["--endpoint", &cluster.addrs[1].to_string(), "bucket", "set", "default"]);
+    let set = set.args(["--history", "7d"]).output().unwrap();
+    let warning = String::from_utf8_lossy(&set.stderr);
+    assert!(set.status.success() && warning.contains("may not fit"), "{set:?}");
+    let found = eventually("doctor says why it waits", || finding(&cluster, 1, "history-no-room"));
+    assert!(found.contains("n0") && found.contains("bucket unset"), "{found}");
+    for number in 0..30 {
+        let small = key(&format!("small{number}"));
+        rt::block_on(client.put(&small, "v").level(Level::All).send()).unwrap();
+    }
+    assert_eq!(cluster.http(0, "GET /health/ready", "").status, 200);
+
+    output_of(Command::new("mount").args(["-o", "remount,size=500m"]).arg(disk.0.path()));
+    eventually("the history is prepared", || {
+        let found = ["history-no-room", "preparing-history"].map(|it| finding(&cluster, 1, it));
+        if found.iter().all(Result::is_err) { Ok(()) } else { Err(format!("{found:?}")) }
+    });
+    cluster.nodes[0].take().unwrap().stop();
+}
+
+#[test]
+#[ignore = "needs root, to mount a small file system"]
+fn hints_leave_the_headroom_of_a_fallback_to_its_clients() {
+    let disk = SmallDisk::mount(30 << 20);
+    let mut cluster = cluster_with_first_node_on(&disk, 4);
+    cluster.nodes[3].take().unwrap().stop();
+    (0..3).for_each(|node| cluster.wait_for_up(node, 3));
+    let client = cluster.client(1);
+    // The small disk gets only hints of these keys.
+    let is_hinted = |name: &String| {
+        let created = || cluster.nodes[0].as_ref().unwrap().hints().created;
+        let before = created();
+        put(&client, name, "v", Level::All);
+        // The node answers this after it has published the counts of its last round.
+        metric(&cluster, 0, "ringdove_keys");
+        created() > before
+    };
+    let names =
+        Vec::from_iter((0..).map(|number| format!("k{number}")).filter(is_hinted).take(150));
+    let value = "v".repeat(200_000);
+    // At this level no hint is needed, however slow the other replica is.
+    names.iter().for_each(|name| put(&client, name, &value, Level::One));
+    let found = eventually("doctor says so", || finding(&cluster, 0, "hints-declined"));
+    assert!(found.contains("disk"), "{found}");
+    let optional = metric(&cluster, 0, "ringdove_hint_bytes");
+    assert!((4 << 20..15 << 20).contains(&optional), "{optional}");
+
+    let needs_hint = |name: &&String| {
+        rt::block_on(client.put(&key(name), value.clone()).level(Level::All).send()).is_ok()
+    };
+    let accepted = names.iter().rev().take_while(needs_hint).count();
+    assert!((10..150).contains(&accepted), "{accepted}");
+    assert_eq!(cluster.http(0, "GET /health/ready", "").status, 200);
+    cluster.nodes[0].take().unwrap().stop();
+}
+
+#[test]
+#[ignore = "needs root, to mount a small file system"]
+fn a_leave_that_does_not_fit_waits_without_taking_the_space_of_clients_and_can_be_aborted() {
+    let disk = SmallDisk::mount(80 << 20);
+    let mut cluster = cluster_with_first_node_on(&disk, 4);
     let client = cluster.client(1);
     // Three quarters of this fit on the small disk, and all of it does not. Whichever partitions the
     // node has, it copies over 12 MB, of which compaction may leave 5 % of the live data and two segments.
@@ -374,6 +445,9 @@ fn a_node_that_has_filled_its_quota_can_be_restarted_and_emptied() {
         });
     let (written, error) = refused.expect("the quota fills");
     assert!(written > 500 && error.starts_with("OOM"), "after {written}: {error}");
+    let client = rt::block_on(Client::connect(&[listen.to_string()], client_options())).unwrap();
+    let free = rt::block_on(client.status()).unwrap().node_log.free;
+    assert!(free < 40 << 20, "the quota does not leave {free} bytes");
     node.stop();
 
     let node = start_node(config);

@@ -5,12 +5,14 @@ use ringdove_protocol::ring::{BucketPattern, BucketPolicy, EventClasses, Policie
 use super::databases::{self, Mapping};
 use super::keys;
 use crate::cli::args::{BucketCommand, Common, Format, PolicyArgs, SetPolicyArgs};
-use crate::cli::connection::connect;
+use crate::cli::connection::credentials::credentials;
+use crate::cli::connection::{connect, connect_with};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::cli::output::confirm::confirm;
+use crate::cli::output::confirm::{confirm, confirm_at_terminal};
 use crate::cli::render;
+use crate::cli::requests::history_room::{SmallDisk, small_disk};
 use crate::cli::requests::redis_settings::redis_settings;
 
 /// Runs a subcommand of `bucket`.
@@ -73,7 +75,7 @@ async fn list(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
 struct Change<'a> {
     pattern: &'a BucketPattern,
     policy: Option<BucketPolicy>,
-    /// Whether it may delete history without asking.
+    /// Whether it may delete history, or begin one that may not fit, without asking.
     is_confirmed: bool,
 }
 
@@ -83,7 +85,9 @@ async fn change(
     Change { pattern, policy, is_confirmed }: Change<'_>,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    let client = connect(common).await?;
+    // A file with credentials may be a pipe, which can be read only once.
+    let credentials = credentials(common)?;
+    let client = connect_with(common, credentials.clone()).await?;
     let before = match client.policies().await {
         Err(error) if error.retryable() => return Err(error.into()),
         // If the list is refused, so is the change, which gives the better error.
@@ -94,6 +98,20 @@ async fn change(
         let deed =
             format!("delete history of {pattern}, because its period would be shorter or none");
         confirm(&deed, "nothing was changed", output)?;
+    }
+    if period.is_gt()
+        && let Some(SmallDisk { name, data, free }) = small_disk(&client, common, credentials).await
+    {
+        output.note(&format!(
+            "the history may not fit: it stores each value of {pattern} a second time, and {name} has \
+             {} of data in all buckets and only {} free; if the room runs out, the history \
+             waits and cannot be read, and `doctor` says so",
+            render::words::size(data),
+            render::words::size(free)
+        ));
+        if !is_confirmed {
+            confirm_at_terminal("begin a history that may not fit", "nothing was changed", output)?;
+        }
     }
     let outcome = match policy {
         Some(policy) => client.set_policy(pattern, policy).await,

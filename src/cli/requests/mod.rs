@@ -2,6 +2,7 @@
 //! wording the outcome.
 
 pub(super) mod each_key;
+pub(super) mod history_room;
 pub(super) mod key_pages;
 pub(super) mod leases;
 pub(super) mod past;

@@ -289,6 +289,12 @@ impl Control {
         self.core.disk_space = space;
     }
 
+    /// The bytes that a member that is up can store above its headroom, if it has said so.
+    pub fn disk_room(&self, member: MemberNumber) -> Option<u64> {
+        let Phase::Member(members) = &self.core.phase else { return None };
+        members.space_of(member).map(|space| space.room_kib.saturating_mul(1 << 10))
+    }
+
     /// Sets the problems that the server has found on this node. Used for status answers and
     /// heartbeats.
     pub fn set_notices(&mut self, notices: Vec<Notice>) {

@@ -66,6 +66,7 @@ pub use files::page_cache::{ReadJob, ReadTicket};
 pub use files::read_only::ReadOnlyDisk;
 pub use files::real::{RealDisk, RealMake, RealSync};
 pub use index::deadlines::{Due, Expiry};
+pub use index::hints::PackedHint;
 pub use index::options::{IndexOptions, IndexStats};
 
 pub use index::summary::Collection;

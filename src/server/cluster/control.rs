@@ -26,6 +26,8 @@ use super::control_disk::ControlDisk;
 use super::control_links::ControlLinks;
 use super::datagrams::{Datagrams, Packet};
 use super::dial::Dialler;
+use super::disk_room::{backfill_allowances, within_quota};
+use super::hint_notice::HintNotice;
 use super::redis_notices;
 use crate::server::actor_gc::fence_on_all_shards;
 use crate::server::data::growth::LogGrowth;
@@ -87,6 +89,7 @@ pub(in crate::server) struct ControlLoop {
     /// What the operator has been told of refused clients.
     pub(in crate::server) refusal_reports: RefusalReports,
     pub(in crate::server) next_space_check: Duration,
+    pub(in crate::server) hint_notice: HintNotice,
     /// How much the log grew lately.
     pub(in crate::server) growth: LogGrowth,
     /// The roster from which the drivers have their topology.
@@ -299,7 +302,8 @@ impl ControlLoop {
         self.context.is_in_place_of_member.store(is_in_place, Ordering::Relaxed);
     }
 
-    /// Periodically tells the machine how much more this node can copy.
+    /// Periodically tells the machine how much more this node can store, and the shards how much of
+    /// the members' room a new history may take.
     fn pass_on_disk_space(&mut self) {
         let now = self.context.clock.now().elapsed;
         if now < self.next_space_check {
@@ -310,13 +314,24 @@ impl ControlLoop {
         self.disk.measure_free_space();
         let shards = Vec::from_iter(self.context.drivers.iter().map(|it| it.stats().footprint));
         let kept_free = shards.iter().map(|it| it.kept_free).max().unwrap_or(0);
-        // Only the shards notice a quota.
+        // The shards may have checked more recently.
         let lacks_headroom = shards.iter().any(|it| it.lacks_headroom);
-        let free = if lacks_headroom { Some(0) } else { self.disk.usage().free_bytes };
+        let free = if lacks_headroom { Some(0) } else { self.free_bytes() };
         self.control.set_disk_space(free.map(|free| DiskSpace {
             used_kib: shards.iter().map(|it| it.used).sum::<u64>() >> 10,
             room_kib: free.saturating_sub(kept_free) >> 10,
         }));
+        self.hint_notice.update(&self.context);
+        let Some(view) = self.context.view() else { return };
+        let room = |member| self.control.disk_room(member);
+        let allowances = Arc::new(backfill_allowances(&view, self.context.shards, room));
+        for driver in self.context.drivers.iter() {
+            driver.complete(Completion::Backfill(Arc::clone(&allowances)));
+        }
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        within_quota(&self.context.drivers, self.disk.usage().free_bytes)
     }
 
     /// Periodically tells the machine how long the free space of the disk will last.
@@ -332,7 +347,7 @@ impl ControlLoop {
         }
         let log: LogStats = logs().sum();
         self.growth.record(now, log.bytes);
-        let free = self.disk.usage().free_bytes;
+        let free = self.free_bytes();
         self.control.set_disk_full_in(free.and_then(|free| self.growth.time_until_full(free)));
     }
 
@@ -354,7 +369,8 @@ impl ControlLoop {
     }
 
     async fn next(&self, was_datagram: bool, overtaken: u32) -> Input {
-        let wait = self.control.next_deadline().saturating_sub(self.context.clock.now().elapsed);
+        let due = self.control.next_deadline().min(self.next_space_check);
+        let wait = due.saturating_sub(self.context.clock.now().elapsed);
         let time = async {
             rt::sleep(wait).await;
             Input::Time

@@ -11,5 +11,7 @@ pub(super) mod control_links;
 mod datagram_links;
 pub(super) mod datagrams;
 pub(super) mod dial;
+pub(super) mod disk_room;
 mod hello_queue;
+pub(super) mod hint_notice;
 pub(super) mod redis_notices;

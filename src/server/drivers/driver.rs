@@ -46,7 +46,7 @@ use super::turn::Turn;
 use crate::server::data::journal_file;
 use crate::server::data::pool::Pool;
 use crate::server::data::upkeep_file::UpkeepFile;
-use crate::server::memory::MemoryPart;
+use crate::server::memory::{HintShare, MemoryPart};
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::hot_keys::Sampler;
@@ -97,6 +97,7 @@ pub(in crate::server) struct Driver {
     pub(super) log: LogAppender,
     upkeep: UpkeepFile,
     memory_meter: MemoryMeter,
+    hint_share: HintShare,
     pub(super) index: IndexWriter,
     readers: Pool<ReadJob>,
     /// The reads of copies and of the scrub have their own queue, so that no client's waits in it.
@@ -163,6 +164,8 @@ impl Driver {
         let readers = Pool::new(format!("read-{}", context.number), READERS_MAX, read);
         let turns = ClientTurns::new(&context.memory, &config);
         let mut shard = Shard::new(store, config);
+        // The room on the disks is not known yet.
+        shard.allow_backfill(&std::collections::BTreeMap::new());
         shard.share_clock(context.stamps.clone());
         shard.share_copy_budgets(context.memory.copies.clone());
         shard.share_request_memory(context.memory.requests.clone());
@@ -193,6 +196,7 @@ impl Driver {
             log,
             upkeep,
             memory_meter: MemoryMeter::new(&context.memory),
+            hint_share: HintShare::of(&context.memory),
             index: IndexWriter::new(&context),
             readers,
             background_readers,
@@ -227,6 +231,8 @@ impl Driver {
                 std::thread::sleep(delay);
             }
             self.context.progress.toggle_round(self.context.number);
+            // Other shards may have taken memory for hints during the wait.
+            self.hint_share.update(&self.context.memory, &mut self.shard);
             self.round(&events)?;
             self.context.progress.toggle_round(self.context.number);
             if let Some(end) = self.end {
@@ -258,9 +264,11 @@ impl Driver {
     fn publish_stats(&mut self) {
         self.memory_meter.tend(&mut self.shard, self.now.elapsed);
         self.memory_meter.parts.set(MemoryPart::Requests, self.shard.request_memory());
+        self.hint_share.update(&self.context.memory, &mut self.shard);
         let (hints, copied, log) = (self.shard.hints(), self.shard.copied(), self.shard.log());
         self.inbox.publish_stats(ShardStats {
             hints,
+            declined_hints: self.shard.declined_hints(),
             copied,
             log,
             delayed: self.shard.delayed(),
@@ -513,6 +521,7 @@ impl Driver {
             Completion::Topology(topology) => self.on_topology(topology),
             Completion::CheckLane(member, check) => self.check_lane(member, check),
             Completion::Publish(publish) => self.on_queued_message(&publish),
+            Completion::Backfill(allowances) => self.shard.allow_backfill(&allowances),
             Completion::SecretsChanged => self.close_unauthorised(),
             Completion::Unresponsive(verdicts) => self.on_unresponsive(&verdicts),
             Completion::Lane(lane) => self.on_new_lane(lane),

@@ -11,6 +11,7 @@ use ringdove_core::storage::free_bytes;
 use ringdove_protocol::wire::{FailureReason, LogStats, Request, Response};
 
 use super::driver::Driver;
+use crate::server::cluster::disk_room::within_quota;
 use crate::server::queues::inbox::{Completion, Mailbox, frame_of};
 use crate::server::requests::gathers::{NextStep, NodeSums, Parts};
 
@@ -87,7 +88,8 @@ impl Driver {
                 let stats = || self.context.drivers.iter().map(Mailbox::stats);
                 let hints = stats().map(|stats| stats.hints).sum();
                 let copied = stats().map(|stats| stats.copied).sum();
-                let free = free_bytes(&self.context.data).unwrap_or(0);
+                let free = free_bytes(&self.context.data);
+                let free = within_quota(&self.context.drivers, free).unwrap_or(0);
                 let log = LogStats { free, ..stats().map(|stats| stats.log).sum() };
                 let ring = self.lanes.view().map(|view| &*view.ring);
                 parts.finish(NodeSums { hints, copied, log, ring })

@@ -20,6 +20,7 @@ use super::health::shard_gauges;
 use crate::http::exposition::{CONTENT_TYPE, Labels, Page};
 use crate::http::problem::Problem;
 use crate::http::{FullResponse, respond};
+use crate::server::cluster::disk_room::within_quota;
 use crate::server::cluster::redis_notices;
 use crate::server::memory::NodeMemory;
 use crate::server::metrics::counters::Metrics;
@@ -123,7 +124,9 @@ pub(super) async fn measure_disk(context: &NodeContext) -> Option<(Option<u64>, 
         let _permit = permit;
         (free_bytes(&data), key_file_bytes(&data))
     });
-    rt::timeout(SCRAPE_TIMEOUT * context.timeout_factor, measured).await.ok()
+    let timeout = SCRAPE_TIMEOUT * context.timeout_factor;
+    let (free, key_files) = rt::timeout(timeout, measured).await.ok()?;
+    Some((within_quota(&context.drivers, free), key_files))
 }
 
 /// The sample of a value, if it is known.
@@ -318,6 +321,10 @@ fn hints(page: &mut Page, stats: Option<&[ShardStats]>) {
     page.counter("ringdove_hints_delivered_total", "Hints delivered.", &of(|it| it.delivered));
     let help = "Hints dropped because a later write replaced theirs.";
     page.counter("ringdove_hints_superseded_total", help, &of(|it| it.superseded));
+    let declined = |it: &ShardStats| it.declined_hints.at_limit + it.declined_hints.at_headroom;
+    let declined = known(stats.map(|stats| stats.iter().map(declined).sum()));
+    let help = "Writes whose hints were declined for lack of memory or disk space.";
+    page.counter("ringdove_hints_declined_total", help, &declined);
 }
 
 /// The log and its disk.

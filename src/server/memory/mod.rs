@@ -6,6 +6,7 @@
 //! Not here: what a part does at its limit, which its owner decides.
 
 pub(super) mod cgroup;
+mod hints;
 mod lanes;
 pub(super) mod process;
 mod table;
@@ -16,6 +17,8 @@ pub(super) use lanes::{LaneMemory, MemberMemory};
 pub(super) use ringdove_core::shard::{Budget, Reservation};
 use ringdove_core::shard::{CopyBudgets, RequestMemory};
 use ringdove_protocol::wire::{MemoryInfo, literal};
+
+pub(super) use hints::HintShare;
 pub(super) use table::MemoryPart;
 use table::MemorySettings;
 
@@ -41,6 +44,7 @@ pub(super) struct NodeMemory {
     pub(super) requests: RequestMemory,
     /// The bytes of keys and values from which a shard refuses requests instead of letting them wait.
     pub(super) request_bytes_max: u64,
+    hints: hints::HintBudgets,
 }
 
 impl NodeMemory {
@@ -82,6 +86,7 @@ impl NodeMemory {
             lanes,
             requests,
             request_bytes_max,
+            hints: hints::HintBudgets::new(settings.limit(MemoryPart::Hints)),
         }
     }
 

@@ -250,8 +250,13 @@ impl Node {
             stall.into_iter().for_each(|cause| mailbox.stalled(cause));
         })?;
         let default_timeout = options.default_timeout;
-        let start =
-            DriverStart { actor_nonce, restore_file, is_return: was_member, default_timeout };
+        let start = DriverStart {
+            actor_nonce,
+            restore_file,
+            is_return: was_member,
+            default_timeout,
+            hint_bytes: options.hint_bytes,
+        };
         let drivers = spawn_drivers(&context, start, &config, prepared, &failing)?;
         let control_loop = ControlLoop {
             control,
@@ -268,6 +273,7 @@ impl Node {
             next_client_review: Duration::ZERO,
             refusal_reports: RefusalReports::default(),
             next_space_check: Duration::ZERO,
+            hint_notice: Default::default(),
             growth: LogGrowth::default(),
             roster: None,
             has_left: false,

@@ -48,12 +48,14 @@ pub(super) struct DriverStart {
     /// Whether the node was a member before, so that other members have coordinated its keys meanwhile.
     pub(super) is_return: bool,
     pub(super) default_timeout: Option<Duration>,
+    /// Overrides the limit of the configuration.
+    pub(super) hint_bytes: Option<u64>,
 }
 
 /// Starts the drivers' threads.
 pub(super) fn spawn_drivers(
     context: &Arc<NodeContext>,
-    DriverStart { actor_nonce, restore_file, is_return, default_timeout }: DriverStart,
+    DriverStart { actor_nonce, restore_file, is_return, default_timeout, hint_bytes }: DriverStart,
     config: &NodeConfig,
     prepared: Vec<PreparedDriver>,
     failing: &async_channel::Sender<String>,
@@ -95,7 +97,7 @@ pub(super) fn spawn_drivers(
             seed: rand::rng().random(),
             requests_max: config.limits.requests,
             request_bytes_max: context.memory.request_bytes_max,
-            hint_bytes_max: context.memory.per_shard(MemoryPart::Hints),
+            hint_bytes_max: hint_bytes.unwrap_or(config.limits.hint_bytes),
             key_memory_max: context.memory.per_shard(MemoryPart::KeyCache),
             orders_bytes_max: defaults
                 .orders_bytes_max

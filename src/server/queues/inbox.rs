@@ -100,6 +100,8 @@ pub(in crate::server) enum Completion {
     CheckLane(MemberNumber, ringdove_protocol::wire::LaneCheck),
     /// A message for this driver's subscribers.
     Publish(Box<Publish>),
+    /// How many bytes of missing versions the shard may write to each member from now on.
+    Backfill(Arc<std::collections::BTreeMap<MemberNumber, u64>>),
     /// The active secrets have changed.
     SecretsChanged,
     /// A member has completed the handshake for one of this shard's lanes.
@@ -194,6 +196,7 @@ pub(in crate::server) struct Mailbox {
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::server) struct ShardStats {
     pub(in crate::server) hints: HintStats,
+    pub(in crate::server) declined_hints: ringdove_core::shard::DeclinedHints,
     /// The number of bytes that the shard has copied from other members.
     pub(in crate::server) copied: u64,
     pub(in crate::server) log: LogStats,

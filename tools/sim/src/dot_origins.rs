@@ -225,8 +225,7 @@ impl Observer {
         }
         let store = running.shard.store();
         let own = |hint: &HintHead| hint.delta.dots().any(|dot| dot.actor == actor);
-        let hints: Vec<HintHead> =
-            store.hints().map(|(_, hint)| hint).filter(|hint| own(hint)).cloned().collect();
+        let hints: Vec<HintHead> = store.hints().map(|(_, hint)| hint).filter(own).collect();
         for HintHead { slot, key, delta, .. } in hints {
             for (dot, place) in &delta.values {
                 if self.op(slot, *dot).is_none() {

@@ -117,7 +117,7 @@ impl Membership {
     }
 
     /// The space on a member's disk, as far as it has said.
-    fn space_of(&self, number: MemberNumber) -> Option<DiskSpace> {
+    pub fn space_of(&self, number: MemberNumber) -> Option<DiskSpace> {
         self.others.get(&number).map_or(self.local.space, |known| known.space)
     }
 

@@ -218,6 +218,25 @@ impl Diagnosis<'_> {
 
     /// What holds back the preparation or the pruning of history.
     pub fn history(&self) -> Option<Found> {
+        self.history_without_room().or_else(|| self.history_in_progress())
+    }
+
+    fn history_without_room(&self) -> Option<Found> {
+        self.ring.policies.preparation()?;
+        let is_replica =
+            |it: &MemberNumber| self.ring.partitions.iter().any(|at| at.row.contains(it));
+        let numbers = self.ring.members.iter().map(|member| member.number);
+        let full =
+            Vec::from_iter(numbers.filter(|it| self.members.lacks_room(*it) && is_replica(it)));
+        let bucket = match self.ring.policies.retentions() {
+            [(pattern, _)] => Some(pattern.to_string()),
+            _ => None,
+        };
+        let problem = Problem::HistoryLacksRoom { full: self.names(&full), bucket };
+        (!full.is_empty()).then(|| problem.of(Subject::Members(full)))
+    }
+
+    fn history_in_progress(&self) -> Option<Found> {
         let members = self.all_down();
         let down = self.names(&members);
         let problem = match self.ring.policies.preparation() {

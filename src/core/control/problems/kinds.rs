@@ -56,6 +56,9 @@ pub(in crate::control) enum Problem {
     Paused,
     /// A new or longer history cannot be read yet. It may wait for these members, which are down.
     PreparesHistory { down: Vec<String> },
+    /// A new history waits, because these members have only their headroom left. `bucket` is the
+    /// pattern of the policy, if no other has a history.
+    HistoryLacksRoom { full: Vec<String>, bucket: Option<String> },
     /// These members are down, so the versions of their keys are not pruned.
     HistoryNotPruned { down: Vec<String> },
 
@@ -287,6 +290,7 @@ impl Problem {
             Problem::NoLeaderYet => "no-leader-yet",
             Problem::Paused => "paused",
             Problem::PreparesHistory { .. } => "preparing-history",
+            Problem::HistoryLacksRoom { .. } => "history-no-room",
             Problem::HistoryNotPruned { .. } => "history-not-pruned",
             Problem::Open { .. } => "no-secret",
             Problem::HalfOpen { .. } | Problem::HalfOpenElsewhere { .. } => "plain-accepted",
@@ -411,6 +415,7 @@ impl Problem {
             | Problem::OneZone { .. }
             | Problem::SharedZones { .. } => Severity::Note,
             Problem::NoCluster(_)
+            | Problem::HistoryLacksRoom { .. }
             | Problem::LockedOut(_)
             | Problem::OtherSecret { .. }
             | Problem::Restored { .. }

@@ -140,6 +140,17 @@ impl Problem {
                     .effect("Versions are kept already, but the new period cannot be read.")
                     .remedy(ALL_MEMBERS_NEEDED)
             }
+            Problem::HistoryLacksRoom { full, bucket } => {
+                let bucket = bucket.as_ref().map_or("BUCKET".to_owned(), |it| format!("'{it}'"));
+                Words::fact(format!(
+                    "A bucket's new history waits: there is no room for its versions on {}.",
+                    listed(full)
+                ))
+                .effect("The remaining space is kept for clients' writes. The past cannot be read yet.")
+                .remedy(format!(
+                    "Free some space, or add a node. Or set the policy without `--history`, or remove it: `ringdove bucket unset {bucket}`."
+                ))
+            }
             Problem::HistoryNotPruned { down } => {
                 Words::fact(format!("The history of the keys on {} is not pruned.", listed(down)))
                     .effect("It grows beyond its period on the other replicas.")

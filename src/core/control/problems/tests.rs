@@ -110,6 +110,7 @@ fn samples() -> Vec<Problem> {
         Problem::Paused,
         Problem::PreparesHistory { down: Vec::new() },
         Problem::PreparesHistory { down: some.clone() },
+        Problem::HistoryLacksRoom { full: some.clone(), bucket: Some("logs".to_owned()) },
         Problem::HistoryNotPruned { down: some.clone() },
         Problem::Loopback { addr },
         Problem::OtherCluster {

@@ -5,7 +5,8 @@
 //! [`Preparation`] of a new history, and reports it.
 //!
 //! The pass is paced, but each version that is written lets it do more (`expiry::credit`). So pruning
-//! keeps up with any load.
+//! keeps up with any load. Missing versions wait while a replica has no room above its headroom
+//! (`local_replica::headroom`), and pruning goes on meanwhile.
 //!
 //! Invariant: the backfill is reported only after a whole pass in which every value had a version.
 //! Not here: what a sweep changes (`execution::history`).
@@ -77,6 +78,8 @@ pub(super) struct HistoryPass {
     needs_repair: bool,
     /// Whether this pass has left anything that it should have pruned.
     has_left_work: bool,
+    /// Whether this pass has left out a repair for lack of room on a disk.
+    lacks_room: bool,
     /// The step of a preparation that was reported last.
     reported: Option<Epoch>,
     /// The keys that are being swept, each with whether this is its first sweep in the pass.
@@ -142,8 +145,11 @@ impl HistoryPass {
         let periods = self.retentions.iter().map(|(_, it)| it.period_ms).filter(|ms| *ms > 0);
         let pause = Duration::from_millis(periods.min().unwrap_or(0) / PASSES_PER_PERIOD);
         // A change of the policy may be meant to free space, so it must not wait for hours.
-        let most =
-            if self.is_first && self.has_left_work { 60 * PASS_PAUSE_MIN } else { PASS_PAUSE_MAX };
+        let most = if self.is_first && self.has_left_work || self.lacks_room {
+            60 * PASS_PAUSE_MIN
+        } else {
+            PASS_PAUSE_MAX
+        };
         pause.clamp(PASS_PAUSE_MIN, most)
     }
 }
@@ -178,7 +184,9 @@ impl Coordinator<'_> {
             let keeps_history = |key: &Key| {
                 !key.is_history() && self.core.retention(key.owner().as_bytes()).is_some()
             };
-            if !self.core.store.hints().any(|(_, hint)| keeps_history(&hint.key)) {
+            let hints = self.core.store.packed_hints().values();
+            let mut keys = hints.map(|hint| Key::unchecked(Bytes::copy_from_slice(hint.key())));
+            if !keys.any(|key| keeps_history(&key)) {
                 self.report_step(preparation);
             }
         }
@@ -186,6 +194,7 @@ impl Coordinator<'_> {
         let cursor = pass.cursor.take().unwrap_or_else(|| {
             pass.needs_repair = false;
             pass.has_left_work = false;
+            pass.lacks_room = false;
             pass.backlog_ms = 0;
             (Slot::FIRST, None)
         });
@@ -201,6 +210,8 @@ impl Coordinator<'_> {
         let pass = &mut self.state.history;
         pass.next_step = now
             + match cursor {
+                // The wait may be long, and hurrying would only use CPU time.
+                Some(_) if pass.lacks_room && pass.earned(self.core) == 0 => STEP_PAUSE,
                 Some(_) if pass.is_first || pass.open_step().is_some() => URGENT_STEP_PAUSE,
                 Some(_) if pass.earned(self.core) > 0 => URGENT_STEP_PAUSE,
                 Some(_) => STEP_PAUSE,
@@ -263,7 +274,9 @@ impl Coordinator<'_> {
                 let may_prune = self.reaches_all(slot);
                 self.state.history.needs_repair |= need == Need::Repair;
                 self.state.history.has_left_work = true;
-                if is_mine && (may_prune || need == Need::Repair) {
+                let may_repair = need == Need::Repair && self.core.may_backfill(slot);
+                self.state.history.lacks_room |= is_mine && need == Need::Repair && !may_repair;
+                if is_mine && (may_repair || may_prune && need != Need::Repair) {
                     let pass = &mut self.state.history;
                     // What a shorter period has just made due is no backlog of the writes.
                     if let Need::Pruning(late_ms) = need

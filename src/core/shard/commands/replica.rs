@@ -39,7 +39,7 @@ impl Coordinator<'_> {
     pub(in crate::shard) fn on_batch(&mut self, from: MemberNumber, head: Head, batch: WriteBatch) {
         let head = Head { scope: Scope::of_local(batch.local), ..head };
         if let Some(owed_to) = batch.owed_to {
-            return self.hints.on_keep_hints(self.core, from, head, owed_to, batch.deltas);
+            return self.hints.on_keep_hints(self.core, from, head, owed_to, batch);
         }
         if let Some(decline) = self.reason_to_decline(head, &batch) {
             return self.core.send(from, head, PeerMessage::Declined(decline));

@@ -135,6 +135,10 @@ impl Coordinator<'_> {
         let is_read_and_write = group.terms.is_read_and_write && confirmation.is_none();
         let plan = confirmation.or(round.plan.and_then(Result::ok));
         let plan = plan.expect("nothing is written without a plan");
+        let is_sweep = |job: &Job| matches!(job.request.form, ReplyForm::Sweep(_));
+        // An unfinished job may have written a part of the batch.
+        let is_background = group.finished.iter().chain(&group.jobs).all(is_sweep);
+        let plan = if is_background { plan.without_hints() } else { plan };
         let basis = BatchBasis { token: group.token, key: &group.key, clock, is_read_and_write };
         let batch = basis.into_batch(self.core, round.draft);
         group.stage = Stage::Writing;

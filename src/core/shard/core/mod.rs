@@ -111,6 +111,9 @@ pub(super) struct Core {
     pub(super) in_transactions: BTreeSet<Slot>,
     /// How many versions have been stored since the start.
     pub(super) versions_added: u64,
+    /// How many more bytes of missing versions this shard may write to each member. A large value
+    /// leaves a debt. `None` if the driver sets no limit.
+    pub(super) backfill: Option<BTreeMap<MemberNumber, i64>>,
     /// The latest writes to serial buckets.
     pub(super) recent_writes: recent_writes::RecentWrites,
     /// The last dot of this shard's decisions in each slot, since the process started.
@@ -201,6 +204,7 @@ impl Core {
             marked: marked_slots(&store),
             in_transactions: slots_in_transactions(&store),
             versions_added: 0,
+            backfill: None,
             recent_writes: recent_writes::RecentWrites::default(),
             decided: BTreeMap::new(),
             patched: BTreeSet::new(),

@@ -8,17 +8,18 @@
 //!
 //! Not here: the contents of the hints, which are in the store.
 
-use std::collections::btree_map::Entry;
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringdove_protocol::causality::{Actor, Delta, Value};
-use ringdove_protocol::key::Key;
+use ringdove_protocol::causality::Actor;
+use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
 use ringdove_protocol::ring::{MemberNumber, Slot, Token, View};
 
 use super::Delivery;
+use super::limits::{DeclinedHints, HintLimits, stored_hint_bytes, stored_hint_memory};
 use crate::shard::flow_control::copy_flow::RateLimit;
 use crate::shard::flow_control::window::Window;
 use crate::shard::in_flight::waiting::Waiting;
@@ -29,14 +30,20 @@ use crate::storage::{HintHead, HintId, Store as Log};
 const IN_FLIGHT_BYTES_MAX: u64 = 16 << 20;
 /// How many idle hints are searched for one whose key has no hint in flight.
 const IDLE_SCAN_MAX: usize = 256;
-/// The bytes counted for a hint in addition to its key and values.
-pub(super) const HINT_OVERHEAD: u64 = 128;
-/// The bytes counted for each dot of an older hint that a hint carries along.
-const REPLACED_BYTES: u64 = 16;
+/// The memory of a delivery besides its key and values: its entries here, its timer and its read.
+const DELIVERY_MEMORY: u64 = 384;
+/// The memory of a slot's count of hints.
+const SLOT_MEMORY: u64 = 24;
+/// The memory that a redirected hint takes for its set of recipients, and in their queues.
+const REDIRECTED_MEMORY: u64 = 180;
+/// How long a shard waits before it tries again to deliver a large hint.
+const LARGE_RETRY: Duration = Duration::from_millis(20);
 
-/// Returns a sort key that orders keys by their position on the ring.
-fn ring_order(key: &Key) -> (Token, Bytes) {
-    (Token::of(key), key.to_bytes())
+/// A hint's place in the order of the ring. The hints of one key are in the order of their age.
+type Place = (Token, Box<[u8]>, HintId);
+
+fn place(key: &Key, id: HintId) -> Place {
+    (Token::of(key), key.as_bytes().into(), id)
 }
 
 /// The hints of one shard.
@@ -44,7 +51,7 @@ fn ring_order(key: &Key) -> (Token, Bytes) {
 pub(in crate::shard) struct Hints {
     by_member: BTreeMap<MemberNumber, HintQueue>,
     /// The hints of each key, with the keys in ring order.
-    by_key: BTreeMap<(Token, Bytes), BTreeSet<HintId>>,
+    by_key: BTreeSet<Place>,
     /// How many hints each slot has.
     by_slot: BTreeMap<Slot, u64>,
     /// How many hints have a dot of each actor.
@@ -56,6 +63,13 @@ pub(in crate::shard) struct Hints {
     pub(super) unreadable_since: BTreeMap<HintId, Duration>,
     bytes: u64,
     count: u64,
+    /// The memory of the kept hints, here and in the store.
+    memory: u64,
+    pub(super) limits: HintLimits,
+    /// Until then, the shard asks for the right to deliver large hints.
+    wants_large_until: Duration,
+    /// The checks of a write change nothing else, and so have no mutable access.
+    pub(super) declined: Cell<DeclinedHints>,
     pub(in crate::shard) created: u64,
     pub(in crate::shard) delivered: u64,
     pub(in crate::shard) superseded: u64,
@@ -72,9 +86,9 @@ struct HintQueue {
     /// read at the last attempt, which sorts them last.
     idle: BTreeSet<(bool, HintId)>,
     /// The hints in flight, at most one for each key.
-    in_flight: BTreeMap<HintId, (Key, u64)>,
-    /// Their keys, and the sum of their bytes.
-    keys_in_flight: BTreeSet<Key>,
+    in_flight: BTreeMap<HintId, (Box<[u8]>, u64)>,
+    /// Their keys, and the sum of their memory.
+    keys_in_flight: BTreeSet<Box<[u8]>>,
     bytes_in_flight: u64,
     /// The hints that could not be read, and wait for their timeout before the next attempt.
     unreadable: BTreeSet<HintId>,
@@ -98,29 +112,31 @@ impl Hints {
     /// Builds the index of the hints in a store.
     pub(in crate::shard) fn of(store: &Log) -> Self {
         let mut hints = Hints::default();
-        for (id, head) in store.hints() {
-            hints.add(id, head);
+        for id in store.packed_hints().keys() {
+            hints.add(*id, store);
         }
         hints
     }
 
     /// Indexes a hint, and queues it for the member that it is owed to.
-    pub(super) fn add(&mut self, id: HintId, head: &HintHead) {
+    pub(super) fn add(&mut self, id: HintId, store: &Log) {
+        let head = &store.hint(id).expect("the store has the hint");
         self.by_member.entry(MemberNumber(head.owed_to)).or_default().idle.insert((false, id));
-        self.by_key.entry(ring_order(&head.key)).or_default().insert(id);
+        self.by_key.insert(place(&head.key, id));
         *self.by_slot.entry(head.slot).or_default() += 1;
         for actor in actors(head) {
             *self.by_actor.entry(actor).or_default() += 1;
         }
         self.bytes += stored_hint_bytes(head);
+        self.memory += stored_hint_memory(&store.packed_hints()[&id]);
         self.count += 1;
         self.created += 1;
     }
 
     /// The members that still need a hint.
-    fn recipients(&self, id: HintId, head: &HintHead) -> BTreeSet<MemberNumber> {
+    fn recipients(&self, id: HintId, owed_to: u16) -> BTreeSet<MemberNumber> {
         let recipients = self.redirected.get(&id).cloned();
-        recipients.unwrap_or_else(|| BTreeSet::from([MemberNumber(head.owed_to)]))
+        recipients.unwrap_or_else(|| BTreeSet::from([MemberNumber(owed_to)]))
     }
 
     /// The replicas that still need a redirected hint, or `None` if the hint was never redirected.
@@ -132,10 +148,10 @@ impl Hints {
     pub(super) fn redirect(
         &mut self,
         id: HintId,
-        head: &HintHead,
+        owed_to: u16,
         recipients: BTreeSet<MemberNumber>,
     ) {
-        let before = self.recipients(id, head);
+        let before = self.recipients(id, owed_to);
         // Members in both sets are left alone, so that a delivery in flight is not disturbed.
         for member in before.difference(&recipients) {
             self.dequeue(*member, id);
@@ -166,22 +182,19 @@ impl Hints {
     }
 
     /// Removes a hint from the index and from all queues.
-    pub(super) fn remove(&mut self, id: HintId, head: &HintHead) {
-        for member in self.recipients(id, head) {
+    pub(super) fn remove(&mut self, id: HintId, store: &Log) {
+        let head = &store.hint(id).expect("the store has the hint");
+        for member in self.recipients(id, head.owed_to) {
             self.dequeue(member, id);
         }
         self.redirected.remove(&id);
-        if let Entry::Occupied(mut ids) = self.by_key.entry(ring_order(&head.key)) {
-            ids.get_mut().remove(&id);
-            if ids.get().is_empty() {
-                ids.remove();
-            }
-        }
+        self.by_key.remove(&place(&head.key, id));
         count_down(&mut self.by_slot, &head.slot);
         for actor in actors(head) {
             count_down(&mut self.by_actor, &actor);
         }
         self.bytes -= stored_hint_bytes(head);
+        self.memory -= stored_hint_memory(&store.packed_hints()[&id]);
         self.count -= 1;
     }
 
@@ -194,7 +207,7 @@ impl Hints {
         now: Duration,
         store: &Log,
     ) -> Option<HintId> {
-        let queue = self.by_member.get_mut(&member)?;
+        let queue = self.by_member.get(&member)?;
         // Unreadable hints count toward the limit, so that a bad disk is not asked for all of them
         // at once.
         if queue.in_flight.len() + queue.unreadable.len() >= most || now < queue.not_before {
@@ -205,18 +218,38 @@ impl Hints {
         }
         // Hints of one key must arrive in order, so a key with a hint in flight is skipped. The
         // search is bounded, because one hot key may fill the whole queue.
-        let first = queue.idle.iter().take(IDLE_SCAN_MAX).find_map(|idle| {
-            let key = &store.hint(idle.1)?.key;
-            (!queue.keys_in_flight.contains(key)).then(|| (key.clone(), *idle))
-        });
-        let (key, idle) = first?;
-        queue.idle.remove(&idle);
+        let (key, idle) = queue.idle.iter().take(IDLE_SCAN_MAX).find_map(|idle| {
+            let key = store.packed_hints().get(&idle.1)?.key();
+            (!queue.keys_in_flight.contains(key)).then_some((key, *idle))
+        })?;
         let (_, id) = idle;
-        let bytes = store.hint(id).map_or(0, stored_hint_bytes);
-        queue.keys_in_flight.insert(key.clone());
+        let bytes = DELIVERY_MEMORY + stored_hint_bytes(&store.hint(id)?);
+        if !self.may_send(member, bytes, now) {
+            return None;
+        }
+        let queue = self.by_member.get_mut(&member)?;
+        queue.idle.remove(&idle);
+        queue.keys_in_flight.insert(key.into());
         queue.bytes_in_flight += bytes;
-        queue.in_flight.insert(id, (key, bytes));
+        queue.in_flight.insert(id, (key.into(), bytes));
         Some(id)
+    }
+
+    /// Whether there is memory to send a member a hint of this size. If not, the end of a delivery or
+    /// of a pause makes the shard try again.
+    fn may_send(&mut self, member: MemberNumber, bytes: u64, now: Duration) -> bool {
+        let in_flight = self.memory_in_flight();
+        if bytes <= self.limits.in_flight {
+            // A member that does not answer must not stop the deliveries to the others.
+            return in_flight + bytes <= self.limits.in_flight
+                || self.by_member[&member].bytes_in_flight == 0;
+        }
+        self.wants_large_until = now + 2 * LARGE_RETRY;
+        if !self.limits.may_deliver_large {
+            self.back_off(member, now + LARGE_RETRY);
+            return false;
+        }
+        in_flight == 0 || in_flight + bytes <= VALUE_BYTES_MAX as u64
     }
 
     /// Records that a hint could not be read, so that later hints of its key do not wait for it.
@@ -254,8 +287,12 @@ impl Hints {
     /// The hints kept for a key, oldest first.
     pub(super) fn of_key(&self, key: &Key) -> impl DoubleEndedIterator<Item = HintId> + '_ {
         // There are normally no hints, and this saves hashing the key.
-        let ids = if self.by_key.is_empty() { None } else { self.by_key.get(&ring_order(key)) };
-        ids.into_iter().flatten().copied()
+        let places = (!self.by_key.is_empty()).then(|| {
+            let first = place(key, HintId(0));
+            let last = (first.0, first.1.clone(), HintId(u64::MAX));
+            self.by_key.range(first..=last)
+        });
+        places.into_iter().flatten().map(|(.., id)| *id)
     }
 
     /// The keys that have hints within this range of the ring, in ring order.
@@ -265,9 +302,11 @@ impl Hints {
     ) -> impl Iterator<Item = (Token, Key)> {
         let (first, last) = (*tokens.start(), *tokens.end());
         // Every key sorts after the empty one, so the range starts at the first key of this token.
-        let from = self.by_key.range((first, Bytes::new())..);
-        let keys = from.map(|((token, key), _)| (*token, key)).take_while(move |it| it.0 <= last);
-        keys.map(|(token, key)| (token, Key::unchecked(key.clone())))
+        let from = self.by_key.range((first, Box::default(), HintId(0))..);
+        let mut previous = None;
+        from.take_while(move |(token, ..)| *token <= last)
+            .filter(move |&(_, key, _)| previous.replace(key) != Some(key))
+            .map(|(token, key, _)| (*token, Key::unchecked(Bytes::copy_from_slice(key))))
     }
 
     /// Whether any hint has a dot of an actor.
@@ -291,12 +330,32 @@ impl Hints {
         self.bytes
     }
 
-    /// When the next pause ends for a member that is up and has hints waiting.
+    /// The memory of the kept hints.
+    pub(super) fn kept_memory(&self) -> u64 {
+        self.memory
+            + SLOT_MEMORY * self.by_slot.len() as u64
+            + REDIRECTED_MEMORY * self.redirected.len() as u64
+    }
+
+    /// The memory of the hints that are being delivered.
+    pub(super) fn memory_in_flight(&self) -> u64 {
+        self.by_member.values().map(|queue| queue.bytes_in_flight).sum()
+    }
+
+    /// Whether a large hint is in flight, or was due a moment ago.
+    pub(super) fn delivers_large(&self, now: Duration) -> bool {
+        now < self.wants_large_until
+            || self.by_member.values().any(|queue| queue.bytes_in_flight > self.limits.in_flight)
+    }
+
+    /// When the next pause ends for a member that is up and has hints waiting, or the shard stops
+    /// asking for large deliveries.
     pub(in crate::shard) fn next_retry(&self, view: &View, now: Duration) -> Option<Duration> {
         self.by_member
             .iter()
             .filter(|(member, queue)| view.is_up(**member) && !queue.idle.is_empty())
             .map(|(_, queue)| queue.not_before)
+            .chain([self.wants_large_until])
             .filter(|at| *at > now)
             .min()
     }
@@ -315,17 +374,4 @@ fn count_down<K: Ord>(counts: &mut BTreeMap<K, u64>, of: &K) {
 /// The distinct actors of a hint's dots.
 fn actors(head: &HintHead) -> BTreeSet<Actor> {
     head.delta.dots().map(|dot| dot.actor).collect()
-}
-
-/// How many bytes a new hint would count toward `hint_bytes_max`.
-pub(super) fn hint_bytes(key: &Key, delta: &Delta<Value>) -> u64 {
-    let values = delta.values.iter().map(|(_, value)| value.bytes.len() as u64);
-    HINT_OVERHEAD + key.as_bytes().len() as u64 + values.sum::<u64>() + delta.renewals.bytes()
-}
-
-/// How many bytes a stored hint counts toward `hint_bytes_max`.
-fn stored_hint_bytes(head: &HintHead) -> u64 {
-    let values = head.delta.values.iter().map(|(_, pointer)| u64::from(pointer.len));
-    let others = REPLACED_BYTES * head.delta.replaced.len() as u64 + head.delta.renewals.bytes();
-    HINT_OVERHEAD + head.key.as_bytes().len() as u64 + values.sum::<u64>() + others
 }

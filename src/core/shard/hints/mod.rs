@@ -11,9 +11,11 @@
 //! - When the space for hints is full, new hints are declined. No kept hint is dropped to make
 //!   room.
 //!
-//! Not here: the choice of the node that keeps a hint (`put`), and the index of hints (`index`).
+//! Not here: the choice of the node that keeps a hint (`put`), the index of hints (`index`), and the
+//! room for them (`limits`).
 
 mod index;
+mod limits;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,7 +25,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{MemberNumber, Slot, Token, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
-    Decline, FailureReason, KeepHint, PeerMessage, Put, Store, StoreReason, literal,
+    Decline, FailureReason, KeepHint, PeerMessage, Put, Store, StoreReason, WriteBatch, literal,
 };
 
 use super::core::Core;
@@ -34,13 +36,15 @@ use crate::shard::flow_control::copy_flow::RateLimit;
 use crate::shard::flow_control::window::Window;
 use crate::storage::{HintHead, HintId, ValuePointer};
 
-use index::{HINT_OVERHEAD, hint_bytes};
+use limits::{HINT_OVERHEAD, Size};
 
 /// How long a leaving node keeps trying to read a hint. After that it drops the hint, as compaction
 /// would.
 const UNREADABLE_HINT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) use index::Hints;
+pub(super) use limits::Priority;
+pub use limits::{DeclinedHints, HintLimits, HintMemory};
 
 /// How many of a key's latest hints are checked for whether a new hint supersedes them.
 const SUPERSEDE_SCAN_MAX: usize = 16;
@@ -86,7 +90,8 @@ impl Hints {
         hint: KeepHint,
     ) {
         let KeepHint { owed_to, key, delta } = hint;
-        self.on_keep_hints(core, from, head, owed_to, vec![(key, delta)]);
+        let batch = WriteBatch::new(key.clone(), DotSet::EMPTY, vec![(key, delta)]);
+        self.on_keep_hints(core, from, head, owed_to, batch);
     }
 
     /// Keeps the deltas of one write as hints, all of them or none.
@@ -96,12 +101,17 @@ impl Hints {
         from: MemberNumber,
         head: Head,
         owed_to: MemberNumber,
-        deltas: Vec<(Key, Delta<Value>)>,
+        batch: WriteBatch,
     ) {
+        let priority = Priority::of(&batch);
+        let deltas = batch.deltas;
         let declines =
             |(key, delta): &(Key, _)| self.reason_to_decline(core, head.slot, owed_to, key, delta);
         if let Some(decline) = deltas.iter().find_map(declines) {
             return core.send(from, head, PeerMessage::Declined(decline));
+        }
+        if !self.admits(core, Size::of_deltas(&deltas), priority) {
+            return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
         }
         // The deltas stay out of this node's entries and clocks. This node is not a replica of the
         // slot, so only the delivery of a hint ensures that the write reaches one.
@@ -140,13 +150,20 @@ impl Hints {
         } else if core.has_retired_dot(delta) {
             // This shard may have promised that it holds no hint of that actor (see `actor_gc`).
             Some(Decline::OtherRing)
-        } else if self.bytes() + hint_bytes(key, delta) > core.config.hint_bytes_max
-            || core.unsynced.len() >= core.config.unsynced_max
-        {
+        } else if core.unsynced.len() >= core.config.unsynced_max {
             Some(Decline::Overloaded)
         } else {
             core.disk_declines(key, delta)
         }
+    }
+
+    /// Whether there is room for the hints of a write. If not, the write counts as declined.
+    fn admits(&self, core: &Core, size: Size, priority: Priority) -> bool {
+        let Some(shortage) = self.shortage(core, size, priority) else { return true };
+        let mut declined = self.declined.get();
+        declined.count(shortage);
+        self.declined.set(declined);
+        false
     }
 
     /// Checks that this node can keep one hint of a write for each of the key's `replicas`.
@@ -160,8 +177,8 @@ impl Hints {
             return Err(FailureReason::NoHintsWhileLeaving);
         }
         let value = put.value.as_ref().map_or(0, bytes::Bytes::len);
-        let each = HINT_OVERHEAD + (put.key.as_bytes().len() + value) as u64;
-        if self.bytes() + each * replicas as u64 <= core.config.hint_bytes_max {
+        let size = Size::of_copies(replicas as u64, put.key.as_bytes().len() as u64, value as u64);
+        if self.admits(core, size, Priority::Needed) {
             return Ok(());
         }
         Err(literal::HintsFull { bytes: self.bytes() }.build())
@@ -189,8 +206,10 @@ impl Hints {
         }
         let id = core.store.stage_hint(owed_to.0, slot, key, delta);
         core.staged();
-        let head = core.store.hint(id).expect("it was staged just now");
-        self.add(id, head);
+        if self.pending() == 0 {
+            core.store.watch_headroom(true);
+        }
+        self.add(id, &core.store);
         // The older hints are deleted after the new one is staged. The records may fall into
         // different batches, and a crash between them must leave at least one.
         self.superseded += older.len() as u64;
@@ -259,6 +278,9 @@ impl Hints {
     /// No member held such a hint when the actors were listed, so these come from a restored disk
     /// or a salvaged log.
     pub(super) fn drop_retired(&mut self, core: &mut Core, retired: &[Actor]) {
+        if !retired.iter().any(|actor| self.has_dot_of(*actor)) {
+            return;
+        }
         let has_retired_dot =
             |head: &HintHead| head.delta.dots().any(|dot| retired.contains(&dot.actor));
         let hints = core.store.hints().filter(|(_, head)| has_retired_dot(head));
@@ -270,8 +292,8 @@ impl Hints {
 
     /// Removes a hint from the index and from the log.
     fn delete(&mut self, core: &mut Core, id: HintId) {
-        if let Some(head) = core.store.hint(id).cloned() {
-            self.remove(id, &head);
+        if core.store.packed_hints().contains_key(&id) {
+            self.remove(id, &core.store);
             self.unreadable_since.remove(&id);
             core.store.stage_hint_done(id);
             core.staged();
@@ -295,7 +317,7 @@ impl Hints {
 
     /// The hints kept for a key.
     pub(super) fn hints_for(&self, core: &Core, key: &Key) -> Vec<HintHead> {
-        self.of_key(key).filter_map(|id| core.store.hint(id)).cloned().collect()
+        self.of_key(key).filter_map(|id| core.store.hint(id)).collect()
     }
 
     /// Joins the hints of a key without their values. Returns the entry, and a clock of the writes
@@ -304,7 +326,7 @@ impl Hints {
         let (mut entry, mut clock) = (Entry::default(), DotSet::EMPTY);
         for id in self.of_key(key) {
             let Some(head) = core.store.hint(id) else { continue };
-            entry.apply(&mut clock, head.delta.clone().map(|_, _| ()));
+            entry.apply(&mut clock, head.delta.map(|_, _| ()));
         }
         (entry, clock)
     }
@@ -384,7 +406,7 @@ impl Hints {
         if !holds(Rule::SeatHints) {
             return;
         }
-        let wanting = core.store.hints().filter_map(|(id, head)| {
+        let wanting = core.store.packed_hints().iter().filter_map(|(&id, head)| {
             let partition = view.ring.partition(head.slot);
             let owed_to = MemberNumber(head.owed_to);
             let is_target_current = partition.is_sent(owed_to);
@@ -402,10 +424,10 @@ impl Hints {
             // which replica took its place, so all of them get it.
             let recipients =
                 if is_target_current { BTreeSet::from([owed_to]) } else { replica_set.collect() };
-            Some((id, head.clone(), recipients))
+            Some((id, head.owed_to, recipients))
         });
-        for (id, head, recipients) in wanting.collect::<Vec<_>>() {
-            self.redirect(id, &head, recipients);
+        for (id, owed_to, recipients) in wanting.collect::<Vec<_>>() {
+            self.redirect(id, owed_to, recipients);
         }
     }
 
@@ -427,7 +449,7 @@ impl Hints {
     ) {
         let Some(mut delivery) = self.deliveries.take(request) else { return };
         // The hint may have been superseded during the disk read.
-        let Some(head) = core.store.hint(delivery.hint).cloned() else {
+        let Some(head) = core.store.hint(delivery.hint) else {
             return self.end_request(request, delivery.to);
         };
         // A node cannot leave while it has hints, so an unreadable one would keep it for ever.
@@ -510,7 +532,7 @@ impl Hints {
     /// Records that one recipient has a hint, and deletes the hint if no other needs it.
     fn finish_delivery(&mut self, core: &mut Core, delivery: &Delivery) {
         // The hint may have been superseded while it was in flight.
-        if core.store.hint(delivery.hint).is_none() {
+        if !core.store.packed_hints().contains_key(&delivery.hint) {
             return;
         }
         // After a failed fsync the hint cannot be deleted from the log. It still leaves the queue,

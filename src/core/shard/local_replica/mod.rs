@@ -15,6 +15,7 @@ mod canary_dedup;
 mod capacity;
 mod durability;
 mod fast_path;
+mod headroom;
 mod kept_ttl;
 mod recovery;
 mod turns;

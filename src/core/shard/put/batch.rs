@@ -56,6 +56,12 @@ impl BatchPlan {
         let write = write_with(key, level, options, timeout_ms);
         plan_put(core, hints, &write, None).map(|plan| BatchPlan(write, plan))
     }
+
+    /// The same plan for a batch of background work, which anti-entropy brings in time.
+    pub(in crate::shard) fn without_hints(self) -> Self {
+        let BatchPlan(write, plan) = self;
+        BatchPlan(write, Plan { leaves_hints: false, ..plan })
+    }
 }
 
 impl PutRequest {

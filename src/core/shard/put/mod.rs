@@ -29,6 +29,7 @@ mod batch;
 mod context;
 mod dedup_cache;
 mod fast_path;
+mod needed_hints;
 mod overwrite_round2;
 mod plan;
 mod reconfiguration;
@@ -146,6 +147,8 @@ pub(super) struct PutRequest {
     /// The fallbacks that were asked and have not answered, each with the replica that it stands in
     /// for.
     pending_hints: BTreeMap<MemberNumber, MemberNumber>,
+    /// The fallbacks that had no room for an optional hint.
+    full_fallbacks: Vec<needed_hints::FullFallback>,
     /// The replicas that get the write through a relay, if any do.
     routes: Option<Box<Routes>>,
     /// The deltas of commands, which are sent instead of `delta`.
@@ -324,7 +327,8 @@ impl Puts {
         Write { put, ttl, options }: Write,
         plan: Plan,
     ) {
-        let Plan { token, needed, seen, earlier, fell_short, batch } = plan;
+        let Plan { token, needed, seen, earlier, fell_short, batch, leaves_hints } = plan;
+        let leaves_hints = leaves_hints && !is_expiry(reply_to);
         let slot = token.slot();
         // A retry that found the second write of an overwrite resends it as it is. Its siblings may
         // be newer by now, so they must not be reported and replaced.
@@ -417,8 +421,9 @@ impl Puts {
             began: core.now.elapsed,
             local_pending: true,
             ack_states: BTreeMap::new(),
-            unused_fallbacks: fallbacks.collect(),
+            unused_fallbacks: fallbacks.filter(|_| leaves_hints).collect(),
             pending_hints: BTreeMap::new(),
+            full_fallbacks: Vec::new(),
             routes: None,
             batch,
             versions,
@@ -595,6 +600,7 @@ impl Puts {
     /// Takes the next step of a write: starts its second write, answers the client, or lets it
     /// wait.
     fn advance(&mut self, core: &mut Core, id: u64, mut put: PutRequest) {
+        needed_hints::send_needed_hints(core, id, &mut put);
         let is_short = !put.acks.is_met() && put.goes_on_short(core);
         put.fell_short |= is_short;
         let has_enough = put.acks.is_met() || is_short;
@@ -692,6 +698,12 @@ fn ack_counts(core: &Core, put: &PutRequest, replica: MemberNumber) -> bool {
         (put.level, put.options.scope()),
         put.acks.needed().into(),
     )
+}
+
+/// Whether a write is the delete of an expired value. It needs no hints, because a replica that misses
+/// it has the value's deadline too.
+fn is_expiry(reply_to: ReplyTo) -> bool {
+    matches!(reply_to, ReplyTo::Shard(_))
 }
 
 fn value_bytes(put: &Put) -> usize {

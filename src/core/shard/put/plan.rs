@@ -31,6 +31,8 @@ pub(super) struct Plan {
     pub(super) fell_short: bool,
     /// The deltas of commands, if the write is such a batch. They are applied here already.
     pub(super) batch: Option<Box<WriteBatch>>,
+    /// Whether fallbacks are asked to keep hints for the replicas that miss the write.
+    pub(super) leaves_hints: bool,
 }
 
 /// Runs every check that can refuse a write, without changing anything.
@@ -77,7 +79,7 @@ pub(super) fn plan_put(
     }
     // No replica of the zone has taken this write, so the next local read will not find it there.
     let fell_short = !replica && options.local && options.available;
-    Ok(Plan { token, needed, seen, earlier, fell_short, batch: None })
+    Ok(Plan { token, needed, seen, earlier, fell_short, batch: None, leaves_hints: true })
 }
 
 /// Whether a write is a delete without a context, which removes the values that it finds.

@@ -5,12 +5,12 @@
 //! are full misses a write as if it were down, unless the level cannot be met without such members.
 
 use ringdove_protocol::ring::{MemberNumber, View};
-use ringdove_protocol::wire::WriteBatch;
 use ringdove_protocol::wire::{KeepHint, Payload, PeerMessage, Relay, Store, StoreReason};
 
 use super::routes::Routes;
 use super::{AckState, PutRequest, ack_counts, delta_bytes};
 use crate::shard::core::Core;
+use crate::shard::hints::Priority;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::replies::Head;
 
@@ -127,7 +127,7 @@ pub(super) fn send_hint(core: &mut Core, id: u64, put: &mut PutRequest, owed_to:
         };
         if core.view.as_ref().is_some_and(fits) && !must_miss(core, put, fallback) {
             let hint = match put.as_batch() {
-                Some(batch) => Payload::WriteBatch(WriteBatch { owed_to: Some(owed_to), ..batch }),
+                Some(batch) => Payload::WriteBatch(Priority::Optional.mark(batch, owed_to)),
                 None => PeerMessage::KeepHint(KeepHint {
                     owed_to,
                     key: put.key.clone(),

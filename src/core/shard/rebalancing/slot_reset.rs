@@ -183,7 +183,7 @@ impl Shard {
             // If this node coordinated the write, or one that it replaced, perhaps no other node
             // has that dot.
             if dots.any(|dot| Some(dot.actor) == self.core.actor()) {
-                self.core.counters.note_discarded(*slot);
+                self.core.counters.note_discarded(slot);
             }
         }
         self.hints.give_up(&mut self.core, hint);

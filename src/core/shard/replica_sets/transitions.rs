@@ -81,12 +81,6 @@ impl Core {
         }) && self.is_incoming(slot)
     }
 
-    /// Has the store check its headroom if this node is preparing to become a replica.
-    pub(in crate::shard) fn watch_headroom(&mut self, view: &View) {
-        let is_copying = view.ring.partitions.iter().any(|at| at.incoming() == Some(view.me));
-        self.store.watch_headroom(is_copying);
-    }
-
     /// The members from which this node must still copy to complete the steps of some partitions.
     pub(in crate::shard) fn pending_sources(
         &self,

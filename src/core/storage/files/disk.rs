@@ -182,7 +182,12 @@ pub(in crate::storage) enum FileChange {
 
 /// The error for a disk with less free space than it should have.
 pub(in crate::storage) fn nearly_full(free: u64, wanted: u64) -> io::Error {
-    io::Error::new(ErrorKind::StorageFull, NearlyFull { free, wanted })
+    io::Error::new(ErrorKind::StorageFull, NearlyFull { free, wanted, is_quota: false })
+}
+
+/// Like [`nearly_full`], under a quota that `statvfs` does not show.
+pub(in crate::storage) fn quota_nearly_used(free: u64, wanted: u64) -> io::Error {
+    io::Error::new(ErrorKind::StorageFull, NearlyFull { free, wanted, is_quota: true })
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -190,11 +195,18 @@ pub(in crate::storage) fn nearly_full(free: u64, wanted: u64) -> io::Error {
 struct NearlyFull {
     free: u64,
     wanted: u64,
+    is_quota: bool,
 }
 
 /// The free bytes of the disk, if this error is [`nearly_full`].
 pub(in crate::storage) fn free_bytes_in(error: &io::Error) -> Option<u64> {
     Some(error.get_ref()?.downcast_ref::<NearlyFull>()?.free)
+}
+
+/// The bytes that a quota has left, if this error is [`quota_nearly_used`].
+pub(in crate::storage) fn quota_left_in(error: &io::Error) -> Option<u64> {
+    let full = error.get_ref()?.downcast_ref::<NearlyFull>()?;
+    full.is_quota.then_some(full.free)
 }
 
 /// The error for a file that cannot be created because one of another length has its name.

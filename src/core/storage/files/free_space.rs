@@ -14,7 +14,7 @@ use std::sync::{Mutex, PoisonError};
 use rustix::fs::{FallocateFlags, fallocate};
 
 use super::directory::Directory;
-use super::disk::{free_bytes, nearly_full};
+use super::disk::{free_bytes, nearly_full, quota_nearly_used};
 use super::page_cache::is_in_memory;
 use super::private;
 
@@ -48,7 +48,7 @@ impl Directory {
             range =
                 if self.exceeds_quota(middle) { range.start..middle } else { middle..range.end };
         }
-        Err(nearly_full(range.start, bytes))
+        Err(quota_nearly_used(range.start, bytes))
     }
 
     /// Like [`Directory::check_free_space`], before much of that space is taken.

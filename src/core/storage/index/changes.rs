@@ -13,6 +13,7 @@ use ringdove_protocol::rules::{Rule, holds};
 
 use super::collections::known_to;
 use super::entry::{IndexEntry, account_replacement};
+use super::hints::PackedHint;
 use super::ordered::Lookup;
 use super::packed::PackedKey;
 use super::slots::{Counts, Index, LoggedDelete, SlotIndex};
@@ -239,7 +240,7 @@ impl Index {
         self.next_hint = self.next_hint.max(HintId(id.0 + 1));
         self.space.add_live(hint_bytes(&head));
         // The ID is already there if compaction has rewritten the hint.
-        let before = self.hints.insert(id, (self.recording, head));
+        let before = self.hints.insert(id, PackedHint::new(id, self.recording, head));
         self.drop_hint(before);
     }
 
@@ -252,9 +253,9 @@ impl Index {
         self.drop_hint(before);
     }
 
-    fn drop_hint(&mut self, hint: Option<(u32, HintHead)>) {
-        if let Some((recorded, head)) = hint {
-            self.space.mark_garbage(recorded, hint_bytes(&head));
+    fn drop_hint(&mut self, hint: Option<PackedHint>) {
+        if let Some(hint) = hint {
+            self.space.mark_garbage(hint.recorded, hint_bytes(&hint.unpack(&self.retired)));
         }
     }
 }

@@ -17,6 +17,7 @@ use ringdove_protocol::types::Subkey;
 
 use super::collections::summary_memory;
 use super::cut::{Cut, Unsaved};
+use super::hints::PackedHint;
 use super::packed::PackedKey;
 use super::rows::{UNRESOLVED, put_dot, read_dot};
 use super::slots::{Counts, Index, LoggedDelete, SlotIndex};
@@ -28,7 +29,7 @@ use crate::storage::files::names::MANIFEST_FILE;
 use crate::storage::log::record::{Record, RecordWriter, Records};
 use crate::storage::runs::run::{Run, RunName};
 use crate::storage::runs::{damaged, small_varint};
-use crate::storage::{Body, Counters, HintHead, HintId, LogEnd, MetaFiles};
+use crate::storage::{Counters, HintHead, HintId, LogEnd, MetaFiles};
 
 const FORMAT: u16 = 3;
 /// No count is believed to be larger, so that their sums cannot overflow.
@@ -179,20 +180,13 @@ impl Index {
         out.put_byte(self.recovering.into());
         out.put_varint(self.latest_stamp);
         out.put_varint(self.next_hint.0);
-        let mut record = Vec::new();
-        put_list(out, self.hints.iter(), |out, (id, (recorded, head))| {
-            let delta = head.delta.clone().map(|_, pointer| Body::Kept(pointer));
-            record.clear();
-            RecordWriter::new(&mut record, &mut Vec::new()).hint(
-                *id,
-                head.owed_to,
-                head.slot,
-                &head.key,
-                &delta,
-            );
-            out.put_varint((*recorded).into());
-            out.put_byte_string(&record);
-        });
+        // Growing by doubling would take up to three times the size of the records.
+        out.reserve(self.hints.values().map(|hint| hint.record.len() + 8).sum());
+        out.put_varint(self.hints.len() as u64);
+        for hint in self.hints.values() {
+            out.put_varint(hint.recorded.into());
+            out.put_byte_string(&hint.record);
+        }
         self.space.encode(out);
         put_list(out, self.buckets.0.iter(), |out, ((bucket, slot), count)| {
             out.put_u32_le(*bucket);
@@ -332,7 +326,7 @@ impl Index {
 fn read_hint(
     reader: &mut Reader<'_>,
     retired: &RetiredActors,
-) -> Result<(HintId, (u32, HintHead)), Malformed> {
+) -> Result<(HintId, PackedHint), Malformed> {
     let recorded = small_varint(reader)?;
     let Some(Ok(mut record)) = Records::of_manifest(reader.byte_string()?).next() else {
         return Err(Malformed("an invalid hint"));
@@ -341,5 +335,6 @@ fn read_hint(
     let Record::Hint { id, owed_to, slot, key, delta } = record else {
         return Err(Malformed("an invalid hint"));
     };
-    Ok((id, (recorded, HintHead { owed_to, slot, key, delta: delta.map(|_, it| it.pointer()) })))
+    let head = HintHead { owed_to, slot, key, delta: delta.map(|_, it| it.pointer()) };
+    Ok((id, PackedHint::new(id, recorded, head)))
 }

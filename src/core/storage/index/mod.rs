@@ -12,8 +12,8 @@
 //! are in `collections`, each key with its `summary`, and `subkeys` applies their records.
 //!
 //! Some state is always in memory: the `fingerprints` of the slots' clocks, the next `deadlines`,
-//! the counts of live bytes and garbage (`space`), and which slots have keys of which `buckets`.
-//! `victims` finds the data that compaction must move. Not here: the bytes of values.
+//! the counts of live bytes and garbage (`space`), which slots have keys of which `buckets`,
+//! and the `hints`. `victims` finds the data that compaction must move. Not here: the bytes of values.
 
 mod buckets;
 mod cache;
@@ -24,6 +24,7 @@ pub(super) mod deadlines;
 pub(super) mod describe;
 pub(super) mod entry;
 pub(super) mod fingerprints;
+pub(super) mod hints;
 pub(super) mod manifest;
 mod name_changes;
 pub(super) mod names;

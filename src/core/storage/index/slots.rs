@@ -18,6 +18,7 @@ use super::cut::{Cut, Unsaved};
 use super::deadlines::Deadlines;
 use super::entry::IndexEntry;
 use super::fingerprints::Fingerprints;
+use super::hints::PackedHint;
 use super::name_changes::NameChanges;
 use super::options::IndexOptions;
 use super::ordered::OrderedTable;
@@ -174,8 +175,8 @@ pub(in crate::storage) struct Index {
     pub(super) touched: BTreeSet<Slot>,
     /// The fingerprints of the slots' clocks.
     pub(super) fingerprints: Fingerprints,
-    /// The undelivered hints, each with the segment of its record.
-    pub(super) hints: BTreeMap<HintId, (u32, HintHead)>,
+    /// The undelivered hints.
+    pub(super) hints: BTreeMap<HintId, PackedHint>,
     pub(super) next_hint: HintId,
     /// The range contexts of the slots that have any, by their last positions.
     pub(super) range_contexts: BTreeMap<Slot, BTreeMap<Position, RangeContext>>,
@@ -522,12 +523,16 @@ impl Index {
         self.memory + self.deadlines.memory()
     }
 
-    pub(in crate::storage) fn hints(&self) -> impl Iterator<Item = (HintId, &HintHead)> + '_ {
-        self.hints.iter().map(|(id, (_, head))| (*id, head))
+    pub(in crate::storage) fn hints(&self) -> impl Iterator<Item = (HintId, HintHead)> + '_ {
+        self.hints.iter().map(|(id, hint)| (*id, hint.unpack(&self.retired)))
     }
 
-    pub(in crate::storage) fn hint(&self, id: HintId) -> Option<&HintHead> {
-        self.hints.get(&id).map(|(_, head)| head)
+    pub(in crate::storage) fn hint(&self, id: HintId) -> Option<HintHead> {
+        self.hints.get(&id).map(|hint| hint.unpack(&self.retired))
+    }
+
+    pub(in crate::storage) fn packed_hints(&self) -> &BTreeMap<HintId, PackedHint> {
+        &self.hints
     }
 
     /// The ID of the next hint. No ID is ever used twice.

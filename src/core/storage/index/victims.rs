@@ -107,9 +107,9 @@ impl Index {
         &self,
         from: HintId,
         victims: &VictimSegments,
-    ) -> Option<(HintId, &HintHead)> {
+    ) -> Option<(HintId, HintHead)> {
         let mut hints = self.hints.range(from..);
-        let old = hints.find(|(_, (recorded, _))| victims.has(*recorded));
-        old.map(|(id, (_, head))| (*id, head))
+        let old = hints.find(|(_, hint)| victims.has(hint.recorded));
+        old.map(|(id, hint)| (*id, hint.unpack(&self.retired)))
     }
 }

@@ -4,14 +4,17 @@
 //! data and saves a checkpoint, and a merge copies the index. So as the disk fills, its users stop in
 //! this order:
 //!
-//! 1. Rebalancing leaves *headroom*, in which clients can go on writing.
+//! 1. Rebalancing, hints and the preparation of a history leave *headroom*, in which clients can go on writing.
 //! 2. New values leave room for a second copy of the index, and for all that follows.
 //! 3. The index and the deletes leave room for one compaction pass of each shard.
 //! 4. Compaction may use all space, because it gives more back.
 //!
 //! Not here: measuring the free space (`file_jobs`).
 
+use std::io;
+
 use super::Store;
+use crate::storage::files::disk::{free_bytes_in, quota_left_in};
 use crate::storage::log::segment::LEN_MIN;
 
 /// Space that is reserved for deletes and similar records when the disk is full.
@@ -25,7 +28,7 @@ const HEADROOM_DIVISOR: u64 = 20;
 /// About the most that a shard copies at full speed before a check of the headroom can stop it.
 const COPY_OVERSHOOT_BYTES: u64 = 144 << 20;
 
-/// What is known of the headroom. It is checked only while the shard copies new partitions.
+/// What is known of the headroom. It is checked only while background work may take it, or under a quota.
 #[derive(Debug, Default)]
 pub(super) struct Headroom {
     is_watched: bool,
@@ -35,6 +38,10 @@ pub(super) struct Headroom {
     /// Whether the next check is of the headroom alone, because the last has found too little for full speed.
     checks_closely: bool,
     is_lacking: bool,
+    /// While it is near, the size that the live data may reach before they take it.
+    live_max: Option<u64>,
+    /// The size of the live data when the last check began.
+    pub(super) live_at_check: u64,
 }
 
 /// What a shard takes of its disk, and what it needs there.
@@ -46,6 +53,8 @@ pub struct Footprint {
     pub kept_free: u64,
     /// Whether its last check has found fewer.
     pub lacks_headroom: bool,
+    /// The free bytes under a quota that `statvfs` does not show, if a check has met one.
+    pub quota_left: Option<u64>,
 }
 
 /// What is known of the space on a disk.
@@ -65,6 +74,8 @@ pub(super) struct Capacity {
     /// The size of the index, and the space that rebalancing had to leave free, at the last check.
     index_bytes: u64,
     kept_for_clients: u64,
+    /// What a quota had left at the last check that met it, unless a later one has found plenty.
+    quota_left: Option<u64>,
 }
 
 impl Default for Capacity {
@@ -78,6 +89,7 @@ impl Default for Capacity {
             headroom: Headroom::default(),
             index_bytes: 0,
             kept_for_clients: 0,
+            quota_left: None,
         }
     }
 }
@@ -128,11 +140,12 @@ impl Store {
         self.capacity.headroom.must_check = self.capacity.headroom.is_watched;
     }
 
-    /// Says whether the shard has new partitions to copy. It must repeat that from time to time, because
+    /// Says whether background work may take the headroom. It must repeat that from time to time, because
     /// nothing else reports that space was freed.
-    pub fn watch_headroom(&mut self, is_copying: bool) {
+    pub fn watch_headroom(&mut self, is_at_risk: bool) {
         let headroom = &mut self.capacity.headroom;
-        if is_copying {
+        // These checks also keep the figure of a quota current.
+        if is_at_risk || self.capacity.quota_left.is_some() {
             headroom.must_check |= !headroom.is_watched || headroom.is_near;
             headroom.is_watched = true;
         } else {
@@ -152,8 +165,18 @@ impl Store {
         self.capacity.headroom.is_near
     }
 
-    /// Records the result of a check of the headroom.
-    pub(super) fn on_headroom_checked(&mut self, is_lacking: bool) {
+    /// Records the result of a check of the headroom, which is an error if it found too little.
+    pub(super) fn on_headroom_checked(&mut self, shortage: Option<&io::Error>) {
+        let is_lacking = shortage.is_some();
+        if !self.capacity.headroom.checks_closely {
+            self.capacity.quota_left = shortage.and_then(quota_left_in);
+            let free = shortage.and_then(free_bytes_in);
+            let room = free.map(|free| free.saturating_sub(self.kept_for_clients()));
+            let live = self.capacity.headroom.live_at_check;
+            self.capacity.headroom.live_max = room.map(|room| live + room / self.capacity.shards);
+        } else if let Some(error) = shortage {
+            self.note_quota(error);
+        }
         let headroom = &mut self.capacity.headroom;
         if !std::mem::take(&mut headroom.checks_closely) {
             headroom.is_near = is_lacking && headroom.is_watched;
@@ -171,9 +194,22 @@ impl Store {
         }
     }
 
-    /// Whether new partitions must wait, because the rest of the disk is for clients.
+    /// Whether background work must wait, because the rest of the disk is for clients.
     pub fn lacks_headroom(&self) -> bool {
         self.capacity.headroom.is_lacking
+    }
+
+    /// This shard's part of the space above the headroom, less what it has stored since the last
+    /// check. `None` if there is plenty, or the headroom is not watched.
+    pub fn room_above_headroom(&self) -> Option<u64> {
+        let Headroom { is_lacking, live_max, .. } = self.capacity.headroom;
+        let room = live_max.map(|max| max.saturating_sub(self.index.space().live()));
+        if is_lacking { Some(0) } else { room }
+    }
+
+    /// Records what a quota has left, if a check has failed because of one.
+    pub(super) fn note_quota(&mut self, error: &io::Error) {
+        self.capacity.quota_left = quota_left_in(error).or(self.capacity.quota_left);
     }
 
     /// What the shard takes of its disk, and what it needs there.
@@ -182,6 +218,7 @@ impl Store {
             used: self.index.space().live() + self.capacity.index_bytes,
             kept_free: self.capacity.kept_for_clients,
             lacks_headroom: self.lacks_headroom(),
+            quota_left: self.capacity.quota_left,
         }
     }
 

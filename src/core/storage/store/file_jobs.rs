@@ -28,6 +28,7 @@ impl Store {
         }
         if std::mem::take(&mut self.capacity.headroom.must_check) {
             self.job_in_flight = true;
+            self.capacity.headroom.live_at_check = self.index.space().live();
             let handle = self.disk.headroom_handle(self.headroom_to_check());
             return Some(SegmentJob { change: JobKind::CheckHeadroom, handle });
         }
@@ -78,6 +79,7 @@ impl Store {
     pub(super) fn on_segment_failure(&mut self, error: &io::Error) {
         let why = error.to_string();
         if lacks_room(error) {
+            self.note_quota(error);
             self.note_free_bytes(free_bytes_in(error).or(Some(0)));
             self.segments.shorten_next(self.staging.len_of(self.segments.last() + 1));
             self.low_space.get_or_insert_with(|| why.clone());
@@ -127,11 +129,14 @@ impl Store {
                 self.must_check_space = true;
             }
             (JobKind::CheckSpace, result) => {
+                if let Err(error) = &result {
+                    self.note_quota(error);
+                }
                 self.note_free_bytes(result.as_ref().err().and_then(free_bytes_in));
                 self.low_space = result.err().map(|why| why.to_string())
             }
             (JobKind::CheckHeadroom, result) => {
-                self.on_headroom_checked(result.is_err_and(|error| lacks_room(&error)));
+                self.on_headroom_checked(result.err().filter(lacks_room).as_ref());
             }
             // The compaction keeps its state, so the removal is tried again.
             (JobKind::Remove, Err(_)) => {}

@@ -2,6 +2,7 @@
 //!
 //! Not here: reads on the fast path (`fast_path`).
 
+use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::ops::Range;
 
@@ -16,7 +17,7 @@ use crate::storage::error::StoreError;
 use crate::storage::files::names::file_name;
 use crate::storage::log::record;
 use crate::storage::{
-    DiskRead, Expiry, HintHead, HintId, Position, RangeContext, ReadResult, ReadTicket,
+    DiskRead, Expiry, HintHead, HintId, PackedHint, Position, RangeContext, ReadResult, ReadTicket,
     ValuePointer,
 };
 
@@ -289,13 +290,18 @@ impl Store {
     }
 
     /// The undelivered hints, oldest first.
-    pub fn hints(&self) -> Box<dyn Iterator<Item = (HintId, &HintHead)> + '_> {
+    pub fn hints(&self) -> Box<dyn Iterator<Item = (HintId, HintHead)> + '_> {
         Box::new(self.index.hints())
     }
 
     /// The undelivered hint with this ID.
-    pub fn hint(&self, id: HintId) -> Option<&HintHead> {
+    pub fn hint(&self, id: HintId) -> Option<HintHead> {
         self.index.hint(id)
+    }
+
+    /// The undelivered hints by ID, without the cost of decoding them.
+    pub fn packed_hints(&self) -> &BTreeMap<HintId, PackedHint> {
+        self.index.packed_hints()
     }
 
     /// Reads the value at a pointer. A value can be read as soon as it is staged, even before it is

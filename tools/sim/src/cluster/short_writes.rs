@@ -28,7 +28,7 @@ impl Cluster {
             Store::open(disk.durable_copy(0), options).is_ok_and(|(store, _)| {
                 store.clock(slot).contains(dot)
                     || store.entry(slot, key).is_some_and(|entry| entry.residual().contains(dot))
-                    || store.hints().any(|(_, hint)| keeps(hint))
+                    || store.hints().any(|(_, hint)| keeps(&hint))
             })
         };
         if !self.nodes.iter().any(has) {

@@ -170,7 +170,9 @@ impl Execution<'_> {
                 if !self.core.has_version(history, &subject, *dot) {
                     self.step(pointer.len as usize)?;
                     // A version takes more room than a delete may use up.
-                    if self.core.check_disk(pointer.len.into(), true).is_err() {
+                    if self.core.check_disk(pointer.len.into(), true).is_err()
+                        || !self.core.may_backfill(self.token.slot())
+                    {
                         sweeping.live = None;
                         return Ok(());
                     }
@@ -178,6 +180,8 @@ impl Execution<'_> {
                         let author = Authorship { stamp: value.meta.stamp, writer: "" };
                         self.add_version(&key, &Delta::put(dot, value, DotSet::EMPTY), author);
                     }
+                    let bytes = key.as_bytes().len() as u64 + u64::from(pointer.len);
+                    self.core.charge_backfill(self.token.slot(), bytes);
                     sweeping.changes += 1;
                 }
             }

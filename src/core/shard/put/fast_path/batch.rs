@@ -22,6 +22,7 @@ pub(in crate::shard) struct FastBatch {
     timeout_ms: u32,
     needed: usize,
     others: OtherReplicas,
+    leaves_hints: bool,
 }
 
 impl FastBatch {
@@ -37,7 +38,8 @@ impl FastBatch {
         let level = terms.write;
         let options = terms.options();
         let needed = others.needed_for(level, options)?;
-        FastBatch { token, level, strict, options, timeout_ms, needed, others }.checked()
+        FastBatch { token, level, strict, options, timeout_ms, needed, others, leaves_hints: true }
+            .checked()
     }
 
     fn checked(self) -> Option<Self> {
@@ -66,13 +68,22 @@ impl Puts {
         core: &mut Core,
         reply_to: ReplyTo,
         Write { put, options, .. }: &Write,
-        &Plan { token, needed, .. }: &Plan,
+        &Plan { token, needed, leaves_hints, .. }: &Plan,
         batch: &WriteBatch,
     ) -> bool {
         let Put { level, strict, timeout_ms, .. } = *put;
         let terms = core.replicas.others(token.slot()).and_then(|&others| {
-            FastBatch { token, level, strict, options: *options, timeout_ms, needed, others }
-                .checked()
+            FastBatch {
+                token,
+                level,
+                strict,
+                options: *options,
+                timeout_ms,
+                needed,
+                others,
+                leaves_hints,
+            }
+            .checked()
         });
         let Some(terms) = terms.filter(|_| batch.bytes() <= FAST_PUT_BYTES_MAX as u64) else {
             return false;
@@ -86,9 +97,10 @@ impl Puts {
         &mut self,
         core: &mut Core,
         reply_to: ReplyTo,
-        FastBatch { token, level, strict, options, timeout_ms, needed, others }: FastBatch,
+        terms: FastBatch,
         batch: &WriteBatch,
     ) {
+        let FastBatch { token, level, strict, options, timeout_ms, needed, others, .. } = terms;
         let (slot, size) = (token.slot(), batch.bytes());
         let (id, epoch, flags) =
             (core.ids.draw(), others.replica_set_epoch, options.to_peer_flags());
@@ -120,6 +132,7 @@ impl Puts {
             options,
             overwrites: false,
             is_delete: false,
+            leaves_hints: terms.leaves_hints,
             began,
             timeout,
             others,

@@ -45,6 +45,8 @@ pub(in crate::shard) struct FastPut {
     options: Options,
     overwrites: bool,
     is_delete: bool,
+    /// Whether fallbacks are asked if the write moves to the slow path.
+    leaves_hints: bool,
     began: Duration,
     timeout: Duration,
     others: OtherReplicas,
@@ -347,6 +349,7 @@ impl Puts {
         // See `plan::delete_needs_replicas`. On this path enough replicas are up.
         let needs_replicas = put.value.is_none() && overwrites && holds(Rule::NoBlindRemoval);
         let fast = FastPut {
+            leaves_hints: !super::is_expiry(reply_to),
             reply_to,
             token,
             dot,

@@ -170,7 +170,6 @@ impl Store {
                 let Some((id, head)) = self.index.next_victim_hint(*from, victims) else {
                     return Ok(false);
                 };
-                let head = head.clone();
                 budget.spend(self.move_hint(id, head)?);
                 *from = HintId(id.0 + 1);
             }

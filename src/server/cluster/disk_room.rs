@@ -1,0 +1,42 @@
+//! The room on the disks: what a quota leaves of this node's, and how much of each member's the
+//! preparation of a history may take.
+//!
+//! Not here: measuring the free space (`control_disk`), and finding a quota (`storage`).
+
+use std::collections::BTreeMap;
+
+use ringdove_protocol::ring::{MemberNumber, View};
+
+use crate::server::queues::inbox::Mailbox;
+
+/// All shards of the cluster together may write this fraction of a member's room in a second. The
+/// figure of that room is up to about three seconds old, and the reserve grows with the data.
+const ROOM_DIVISOR: u64 = 6;
+/// The least that they may write in a second while there is any room, so that it is used up in the end.
+const BACKFILL_BYTES_MIN: u64 = 512 << 10;
+
+/// The free bytes of this node's disk, given those that the file system reports. They are fewer
+/// if a shard has met a quota.
+pub(in crate::server) fn within_quota(drivers: &[Mailbox], reported: Option<u64>) -> Option<u64> {
+    drivers.iter().filter_map(|driver| driver.stats().footprint.quota_left).chain(reported).min()
+}
+
+/// How many bytes of missing versions each of this node's shards may write to each member in the
+/// next second. `room` has a member's bytes above its headroom, if it has reported them.
+pub(super) fn backfill_allowances(
+    view: &View,
+    shards: u16,
+    room: impl Fn(MemberNumber) -> Option<u64>,
+) -> BTreeMap<MemberNumber, u64> {
+    let writers = view.ring.members.len() as u64 * u64::from(shards);
+    let allowance = |member| match room(member) {
+        // It would copy all versions when it is back, whatever room it has. The preparation needs
+        // it anyway.
+        _ if !view.is_up(member) && view.ring.policies.preparation().is_some() => 0,
+        _ if !view.is_up(member) => u64::MAX,
+        None => u64::MAX,
+        Some(0) => 0,
+        Some(room) => (room / ROOM_DIVISOR).max(BACKFILL_BYTES_MIN).div_ceil(writers),
+    };
+    view.ring.members.iter().map(|member| (member.number, allowance(member.number))).collect()
+}
