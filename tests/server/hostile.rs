@@ -19,8 +19,8 @@ use crate::start_node;
 use crate::tools::client_options;
 
 /// A client that writes raw frames.
-struct Raw {
-    stream: TcpStream,
+pub struct Raw {
+    pub stream: TcpStream,
     read: BytesMut,
 }
 
@@ -31,7 +31,7 @@ impl Raw {
         Raw { stream, read: BytesMut::new() }
     }
 
-    fn connect(addr: SocketAddr) -> Self {
+    pub fn connect(addr: SocketAddr) -> Self {
         let mut raw = Raw::dial(addr);
         let hello = Hello::new(Purpose::Client { name: "by hand".to_owned() });
         let mut bytes = Vec::new();
@@ -59,7 +59,7 @@ impl Raw {
     }
 
     /// The next frame; `None` at the end.
-    fn frame(&mut self) -> Option<Frame> {
+    pub fn frame(&mut self) -> Option<Frame> {
         loop {
             if let Some(frame) = wire::split(&mut self.read).unwrap() {
                 return Some(frame);
@@ -72,7 +72,7 @@ impl Raw {
     }
 }
 
-fn encoded(request: u64, message: Message) -> Vec<u8> {
+pub fn encoded(request: u64, message: Message) -> Vec<u8> {
     // These values are wrong on purpose, because a node must ignore a client's slot, epoch and ring
     // token.
     let (token, epoch) = (Token(u64::MAX), Epoch(77));
@@ -86,7 +86,7 @@ fn get_frame(request: u64, name: &str) -> Vec<u8> {
     get_frame_at(request, name, Level::One)
 }
 
-fn get_frame_at(request: u64, name: &str, level: Level) -> Vec<u8> {
+pub fn get_frame_at(request: u64, name: &str, level: Level) -> Vec<u8> {
     let timeout_ms = TIMEOUT.as_millis() as u32;
     let get =
         Get { key: key(name), floor: bytes::Bytes::new(), level, timeout_ms, forwarded: true };

@@ -5,6 +5,7 @@
 mod actor_gc;
 mod backups;
 mod bursts;
+mod client_buffers;
 mod client_lists;
 mod contexts;
 mod continuity;

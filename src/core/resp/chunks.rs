@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 /// The size at which [`Chunks::split_if_full`] begins another buffer.
-const CHUNK_BYTES: usize = 256 << 10;
+pub(super) const CHUNK_BYTES: usize = 256 << 10;
 
 /// A sequence of bytes, to which others can be appended without being copied.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -65,6 +65,13 @@ impl Chunks {
         }
     }
 
+    /// Appends a large value as a buffer of its own, without copying it.
+    pub(super) fn push_value(&mut self, bytes: Bytes) {
+        self.split();
+        self.closed_bytes += bytes.len();
+        self.closed.push_back(Buffer { bytes, is_shared: false });
+    }
+
     /// Whether there is more than one buffer.
     #[inline]
     pub fn is_split(&self) -> bool {
@@ -90,6 +97,7 @@ impl Chunks {
     }
 
     /// Begins another buffer if the last one is large.
+    #[inline]
     pub fn split_if_full(&mut self) {
         if self.last.len() >= CHUNK_BYTES {
             self.split();

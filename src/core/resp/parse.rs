@@ -59,6 +59,12 @@ impl Parser {
         self.left.is_none()
     }
 
+    /// The strings of the incomplete command that have arrived, and those that it has announced
+    /// besides.
+    pub fn argument_counts(&self) -> (usize, usize) {
+        (self.found.len(), self.left.unwrap_or(0))
+    }
+
     /// Parses a command at the start of `bytes`. After [`Parsed::Needs`], call this again with the
     /// same bytes plus more.
     pub fn parse(&mut self, bytes: &[u8]) -> Result<Parsed, ProtocolError> {
@@ -67,11 +73,37 @@ impl Parser {
             Some(b'*') => {}
             Some(_) => return inline_command(bytes),
         }
+        Ok(match self.scan(bytes)? {
+            Some(needs) => Parsed::Needs(needs),
+            None => self.command(Bytes::copy_from_slice(&bytes[..self.at])),
+        })
+    }
+
+    /// Like [`Parser::parse`], but removes a complete command from `buffer`. It takes the buffer's
+    /// memory with it, so that a large command is never in memory twice.
+    pub fn parse_in_place(&mut self, buffer: &mut Vec<u8>) -> Result<Parsed, ProtocolError> {
+        if buffer.first() != Some(&b'*') {
+            let parsed = self.parse(buffer)?;
+            if let Parsed::Command(_, len) = parsed {
+                buffer.drain(..len);
+            }
+            return Ok(parsed);
+        }
+        if let Some(needs) = self.scan(buffer)? {
+            return Ok(Parsed::Needs(needs));
+        }
+        let rest = buffer.split_off(self.at);
+        Ok(self.command(std::mem::replace(buffer, rest).into()))
+    }
+
+    /// Finds the strings of an array. If it is incomplete, returns the total number of bytes needed.
+    #[inline]
+    fn scan(&mut self, bytes: &[u8]) -> Result<Option<usize>, ProtocolError> {
         let left = match self.left {
             Some(left) => left,
             None => match self.count(bytes)? {
                 Some(left) => left,
-                None => return Ok(Parsed::Needs(bytes.len() + 1)),
+                None => return Ok(Some(bytes.len() + 1)),
             },
         };
         for missing in (1..=left).rev() {
@@ -81,14 +113,19 @@ impl Parser {
             if needs > COMMAND_BYTES_MAX {
                 return Err(too_long());
             }
-            return Ok(Parsed::Needs(needs));
+            return Ok(Some(needs));
         }
+        Ok(None)
+    }
+
+    /// Ends the command whose strings have all been found in `whole`.
+    #[inline]
+    fn command(&mut self, whole: Bytes) -> Parsed {
         let at = std::mem::take(&mut self.at);
-        let whole = Bytes::copy_from_slice(&bytes[..at]);
         let arguments = self.found.drain(..).map(|range| whole.slice(range)).collect();
         self.found.shrink_to(ARGUMENTS_FEW);
         self.left = None;
-        Ok(Parsed::Command(arguments, at))
+        Parsed::Command(arguments, at)
     }
 
     fn count(&mut self, bytes: &[u8]) -> Result<Option<usize>, ProtocolError> {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ringdove_protocol::fields::WriteFields;
 use ringdove_protocol::types::{Content, Score};
 
-use super::chunks::Chunks;
+use super::chunks::{CHUNK_BYTES, Chunks};
 
 /// The version of the protocol that a connection speaks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,7 +108,8 @@ impl Reply {
         size_of::<Reply>() + content
     }
 
-    /// Appends the encoded reply to `out`, without copying a long list that is encoded already.
+    /// Appends the encoded reply to `out`, without copying a large value, or a long list that is
+    /// encoded already.
     #[inline]
     pub fn move_to(self, version: Version, out: &mut Chunks) {
         match self {
@@ -119,6 +120,11 @@ impl Reply {
             Reply::Array(replies) => {
                 length(out.last(), b'*', replies.len());
                 replies.into_iter().for_each(|reply| reply.move_to(version, out));
+            }
+            Reply::Bulk(bytes) if bytes.len() >= CHUNK_BYTES => {
+                length(out.last(), b'$', bytes.len());
+                out.push_value(bytes);
+                out.last().extend_from_slice(b"\r\n");
             }
             other => other.encode(version, out.last()),
         }

@@ -128,6 +128,8 @@ struct Load {
     reads: usize,
     /// The bytes that only the session holds: queued arguments, values that were read, and replies.
     held: usize,
+    /// The memory of the arguments of the commands that have begun as requests.
+    running: usize,
 }
 
 impl Load {
@@ -137,6 +139,7 @@ impl Load {
         self.argument_bytes = self.argument_bytes - part.argument_bytes + new.argument_bytes;
         self.reads = self.reads - part.reads + new.reads;
         self.held = self.held - part.held + new.held;
+        self.running = self.running - part.running + new.running;
         *part = new;
     }
 }
@@ -396,6 +399,13 @@ impl Session {
         self.load.held
     }
 
+    /// The memory of the arguments of the commands that are running, including those of a
+    /// transaction. It is not part of [`Session::held`].
+    #[inline]
+    pub fn running_bytes(&self) -> usize {
+        self.load.running
+    }
+
     /// The bytes that the reads in flight will probably return.
     pub fn expected(&self) -> usize {
         self.load.reads * self.likely_bytes
@@ -445,7 +455,7 @@ impl Session {
             || footprint.deletes && !self.settings.reads_at_coordinator()
             || footprint.renews && !arguments.get(1).is_some_and(renews_here);
         let reads = if reads { named } else { 0 };
-        let load = Load { keys: named, argument_bytes: bytes, reads, held: bytes };
+        let load = Load { keys: named, argument_bytes: bytes, reads, held: bytes, running: 0 };
         // Writes of one key run one at a time and each waits for an fsync, so a queued write is
         // replaced by a later one that supersedes it. In a serial bucket they travel together instead,
         // and a history or a subscriber to notifications must have every write.
@@ -606,6 +616,9 @@ impl Session {
                 Some(Finished { reply: Reply::Several(replies), closes: true })
             }
             (Stage::Queued(arguments, _), None) => {
+                load.running = load.argument_bytes
+                    + arguments.len() * size_of::<Bytes>()
+                    + settings.transaction.as_ref().map_or(0, Transaction::bytes);
                 let mut running = Running::default();
                 let finished = running.step(begin(settings, arguments), settings, sender);
                 command.arguments = std::mem::take(arguments);
@@ -613,6 +626,7 @@ impl Session {
                 finished
             }
             (Stage::QueuedTogether(all, _), None) => {
+                load.running = load.argument_bytes;
                 command.arguments.clone_from(&all[0]);
                 let mut running = Running::default();
                 let finished =

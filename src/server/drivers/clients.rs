@@ -14,7 +14,7 @@ use ringdove_protocol::wire::{self, FailureReason, Frame, HEARTBEAT_ID, Request,
 
 use super::connection::{Connection, Role};
 use super::driver::Driver;
-use super::in_flight::{InFlight, MAX_CLIENT_WAITS};
+use super::in_flight::{InFlight, MAX_CLIENT_WAITS, RequestKey};
 use crate::server::auth::access::audit;
 use crate::server::queues::inbox::{Completion, DrainGuard, frame_of};
 use crate::server::requests::validation::{Destination, validate};
@@ -52,12 +52,13 @@ impl Driver {
         let allowed = access.check(&spec, self.now.wall_ms);
         // The request is registered before any refusal, because `reply` expects every request to be
         // in flight.
-        let key = spec.keyed().map_or(&[][..], |it| it.key.as_bytes()).into();
+        let key = RequestKey::of(spec.keyed().map_or(&[][..], |it| it.key.as_bytes()));
         let entry = InFlight { bytes: len, kind: spec.label, at: self.now.elapsed, key };
         if !in_flight.begin(request, entry) {
             let why = format!("request {request} is already in flight on this connection");
             return self.malformed(at, request, &why);
         }
+        in_flight.repeatable.keep(request, &frame.message);
         let has_too_many_waits = in_flight.has_too_many_waits();
         let origin = Origin { driver: self.context.number, connection: id, request };
         if self.stopping {
@@ -127,7 +128,8 @@ impl Driver {
     }
 
     /// Passes a reply to the driver that received the request, and from there to the client.
-    pub(in crate::server) fn reply(&mut self, origin: Origin, frame: Frame<Response>) {
+    pub(in crate::server) fn reply(&mut self, origin: Origin, mut frame: Frame<Response>) {
+        let bytes = self.admit_reply(origin, &mut frame);
         // Replies are queued, not sent: nothing may leave before the append at the end of the
         // round.
         if origin.connection == ReservedConnection::Local.id() {
@@ -150,8 +152,14 @@ impl Driver {
             };
             return self.on_feed_part(origin, Err(reason));
         }
+        // This counts the reply until the connection's own usage includes it.
+        let mut reply_room = self.take_reply_room(origin, &frame.message, bytes);
         // A client that has closed meanwhile gets no reply.
         let Some(at) = self.sockets.connections.index_of(origin.connection) else { return };
+        frame.request = origin.request;
+        if self.postpone_reply(at, &mut frame, bytes, &mut reply_room) {
+            return;
+        }
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         if connection.as_redis().is_some() {
             return self.redis_answer(at, origin.request, frame.message);

@@ -1,7 +1,7 @@
 //! One socket of a driver, with its read and write buffers.
 //!
 //! Invariant: frames leave in the order in which they were queued, each one whole or not at all. An
-//! incomplete frame of a client takes memory only as its bytes arrive, whatever length it announces.
+//! incomplete frame takes memory only as its bytes arrive, unless its length has been reserved.
 //! Not here: the meaning of frames, and which side may send which.
 
 use std::io::{self, ErrorKind};
@@ -14,11 +14,13 @@ use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{self, Content, Frame, WireError};
 use rustix::net::sockopt;
 
+use super::client_room::{CLIENT_KEEP_BYTES, ClientRoom};
 use super::in_flight::{InFlightRequests, Pressure};
 use super::lane_buffers::{LaneBuffers, Written};
 use super::redis_client::RedisClient;
 use crate::server::auth::access::Access;
 use crate::server::auth::secrets::NodeSecrets;
+use crate::server::memory::client_buffers::Usage;
 use crate::server::metrics::counters::Counters;
 use crate::server::network::sock_diag::SocketId;
 use crate::server::queues::inbox::{LaneGuard, NewClient, NewLane};
@@ -28,9 +30,15 @@ pub(in crate::server) const BUFFER_BYTES: usize = 256 * 1024;
 /// The most bytes of unsent replies for one client, including replies to requests that were already
 /// in flight. Beyond it, an error replaces each reply that carries values.
 const CLIENT_UNREAD_BYTES: usize = 64 << 20;
-/// The capacity that an empty buffer of a client keeps. It is smaller than a lane's, because there
-/// are many clients.
-const CLIENT_KEEP_BYTES: usize = 8 << 10;
+/// The memory of an idle native client, and of an idle Redis client, without their buffers.
+const NATIVE_STATE_BYTES: usize = 1 << 10;
+const REDIS_STATE_BYTES: usize = 4 << 10;
+/// The memory of TLS for one connection, including a record that has partly arrived.
+const TLS_STATE_BYTES: usize = 16 << 10;
+/// The most output that TLS holds while the socket is full.
+const TLS_OUTPUT_BYTES: usize = 64 << 10;
+/// A client's memory is rounded to this, so that small requests seldom change the node's sums.
+const USAGE_UNIT: usize = 4 << 10;
 /// The most buffers of a long reply that are written in one round. A client that reads fast never
 /// fills its socket, and would otherwise hold up the others until it has the whole reply.
 const BUFFERS_PER_WRITE: usize = 4;
@@ -155,8 +163,12 @@ pub(in crate::server) struct Connection {
     pub(in crate::server) dirty: bool,
     /// Whether the connection is on the driver's list of connections to read again.
     pub(in crate::server) read_scheduled: bool,
-    /// The part of [`Connection::buffer_memory`] that the driver has counted.
-    pub(in crate::server) accounted_memory: usize,
+    /// A client's part of the node's client buffers.
+    pub(super) room: Option<ClientRoom>,
+    /// The length of a native client's incomplete frame, once there is room for it.
+    pub(super) reserved_input: usize,
+    /// The bytes that have been read and written.
+    pub(super) transferred: u64,
 }
 
 impl Connection {
@@ -218,7 +230,9 @@ impl Connection {
             stalled: false,
             dirty: false,
             read_scheduled: false,
-            accounted_memory: 0,
+            room: None,
+            reserved_input: 0,
+            transferred: 0,
         }
     }
 
@@ -234,17 +248,123 @@ impl Connection {
         taken && !self.access.token().is_some_and(|number| secrets.is_revoked(number))
     }
 
-    /// The memory that a client's buffers use beyond the capacity that they always keep. It is 0
-    /// for a lane, which has its own limit.
-    pub(in crate::server) fn buffer_memory(&self) -> usize {
-        let buffers = [self.unparsed.capacity(), self.out.capacity()];
-        let beyond = |buffers: [usize; 2]| -> usize {
-            buffers.map(|bytes| bytes.saturating_sub(CLIENT_KEEP_BYTES)).iter().sum()
+    /// The memory of a client, including the room that is reserved for it. A lane has its own limit.
+    #[inline]
+    pub(super) fn usage(&self) -> Usage {
+        let (state, in_flight, input, requests) = match &self.role {
+            Role::Client(in_flight) => {
+                let input = self.unparsed.capacity().max(self.reserved_input);
+                (NATIVE_STATE_BYTES, in_flight, input, in_flight.bytes())
+            }
+            Role::Redis(redis) => {
+                let state = REDIS_STATE_BYTES + redis.session.subscription_bytes();
+                (state, &redis.in_flight, redis.input.memory(), redis.command_memory())
+            }
+            Role::Lane(_) => return Usage::default(),
         };
+        let mut output = self.out.capacity();
+        let mut fixed = state + in_flight.table_memory();
+        if let Some(tls) = &self.tls {
+            fixed += TLS_STATE_BYTES;
+            output += if tls.is_writing() { TLS_OUTPUT_BYTES } else { 0 };
+        }
+        let kept = input.min(CLIENT_KEEP_BYTES)
+            + output.min(CLIENT_KEEP_BYTES)
+            + requests.min(CLIENT_KEEP_BYTES);
+        let variable = input + output + requests - kept + in_flight.repeatable.reserved_bytes();
+        Usage {
+            fixed: (fixed + kept) / USAGE_UNIT * USAGE_UNIT + USAGE_UNIT / 2,
+            variable: variable.next_multiple_of(USAGE_UNIT),
+        }
+    }
+
+    /// The variable memory of a client, as it was last counted.
+    #[inline]
+    pub(super) fn variable(&self) -> usize {
+        self.room.as_ref().map_or(0, |room| room.claim.usage().variable)
+    }
+
+    /// The memory that disconnecting a client would release, beyond what every client has.
+    #[inline]
+    pub(super) fn held(&self) -> usize {
+        let subscriptions = match &self.role {
+            Role::Redis(redis) => redis.session.subscription_bytes(),
+            Role::Client(_) | Role::Lane(_) => 0,
+        };
+        self.variable() + self.shared_bytes() + subscriptions
+    }
+
+    /// Whether a client has more than buffers with this limit can hold. Only Redis clients can get
+    /// there, because their replies and pipelines may have any length.
+    pub(super) fn has_outgrown(&self, limit: usize) -> bool {
+        matches!(self.role, Role::Redis(_)) && self.held() > limit + limit / 8
+    }
+
+    /// Starts another output buffer for a client if the last one is large. One buffer would double
+    /// its capacity, which nobody has reserved.
+    #[inline]
+    pub(super) fn split_output(&mut self) {
+        self.out.split_if_full();
+    }
+
+    /// Frees the spare capacity of a client that has no output.
+    pub(super) fn shrink(&mut self) {
+        if self.room.is_none() || self.unsent() > 0 {
+            return;
+        }
+        self.out.last().shrink_to_fit();
+        if self.unparsed.is_empty() {
+            self.unparsed = Vec::new();
+        }
+        if let Some(in_flight) = self.in_flight_mut() {
+            in_flight.shrink();
+        }
+    }
+
+    /// The requests in flight of a client.
+    #[inline]
+    pub(super) fn in_flight(&self) -> Option<&InFlightRequests> {
         match &self.role {
-            Role::Client(_) => beyond(buffers),
-            Role::Redis(redis) => beyond(buffers) + redis.buffer_memory(),
-            Role::Lane(_) => 0,
+            Role::Client(in_flight) => Some(in_flight),
+            Role::Redis(redis) => Some(&redis.in_flight),
+            Role::Lane(_) => None,
+        }
+    }
+
+    pub(super) fn in_flight_mut(&mut self) -> Option<&mut InFlightRequests> {
+        match &mut self.role {
+            Role::Client(in_flight) => Some(in_flight),
+            Role::Redis(redis) => Some(&mut redis.in_flight),
+            Role::Lane(_) => None,
+        }
+    }
+
+    /// Whether a client has large replies that are unsent or have room, and will release it.
+    pub(super) fn has_replies_on_their_way(&self) -> bool {
+        self.unsent() > CLIENT_KEEP_BYTES
+            || self.in_flight().is_some_and(|it| it.repeatable.reserved_bytes() > 0)
+    }
+
+    /// The number of bytes that were read from a native client and not parsed yet.
+    #[inline]
+    pub(super) fn unparsed_len(&self) -> usize {
+        self.unparsed.len()
+    }
+
+    /// The length of the frame that those bytes begin with, or 0 without a valid header.
+    pub(super) fn announced_frame_len(&self) -> usize {
+        frame_len(&self.unparsed).ok().flatten().unwrap_or(0)
+    }
+
+    /// Whether those bytes begin with a whole frame.
+    pub(super) fn has_whole_frame(&self) -> bool {
+        (1..=self.unparsed.len()).contains(&self.announced_frame_len())
+    }
+
+    /// Allocates the whole of a large frame for which there is room, so that it is never copied.
+    pub(super) fn allocate_large_frame(&mut self) {
+        if let Some(whole) = self.large_frame() {
+            self.unparsed.reserve_exact(whole - self.unparsed.len());
         }
     }
 
@@ -286,7 +406,7 @@ impl Connection {
         match &self.role {
             _ if self.closing => !self.lingers,
             Role::Client(in_flight) => {
-                in_flight.is_full(pressure) || self.unsent() >= pressure.unsent_max()
+                in_flight.is_full(pressure) || self.unsent() >= pressure.client_bytes_max()
             }
             // A client whose commands must wait may still have to be read: see `redis_client.rs`.
             Role::Redis(redis) => {
@@ -334,6 +454,7 @@ impl Connection {
             }
             Ok(Received { len, more }) => {
                 counters.bytes_in.add(len as u64);
+                self.transferred += len as u64;
                 redis.input.push(&buffer[..len]);
                 Ok(more || until_empty)
             }
@@ -343,8 +464,8 @@ impl Connection {
         }
     }
 
-    /// Reads once into `buffer`, which has [`BUFFER_BYTES`], after the bytes that were kept from
-    /// the last read.
+    /// Reads once into `buffer`, which has at most [`BUFFER_BYTES`], after the bytes that were kept
+    /// from the last read.
     pub(in crate::server) fn fill(
         &mut self,
         buffer: &mut [u8],
@@ -352,6 +473,11 @@ impl Connection {
     ) -> io::Result<Filled> {
         let filled = self.read_once(buffer, counters);
         self.check_for_reset();
+        match filled {
+            Ok(Filled::Bytes { len, .. }) if len < self.reserved_input => {}
+            Ok(Filled::Bytes { .. } | Filled::Large) => self.reserved_input = 0,
+            Ok(Filled::Kept { .. }) | Err(_) => {}
+        }
         filled
     }
 
@@ -376,7 +502,6 @@ impl Connection {
     }
 
     fn read_once(&mut self, buffer: &mut [u8], counters: &Counters) -> io::Result<Filled> {
-        assert_eq!(buffer.len(), BUFFER_BYTES);
         if let Some(whole) = self.large_frame() {
             if let Role::Lane(lane) = &mut self.role {
                 if !lane.buffers.try_receive(whole) {
@@ -387,7 +512,8 @@ impl Connection {
             return self.fill_large(whole, counters);
         }
         let kept = self.unparsed.len();
-        let buffer = &mut buffer[..BUFFER_BYTES.min(kept + self.read_bytes())];
+        let end = buffer.len().min(kept + self.read_bytes());
+        let buffer = &mut buffer[..end];
         buffer[..kept].copy_from_slice(&self.unparsed);
         self.unparsed.clear();
         self.unparsed.shrink_to(self.keep_bytes());
@@ -399,6 +525,7 @@ impl Connection {
             Ok(Received { len: 0, .. }) => Ok(Filled::Kept { len: kept, ended: true }),
             Ok(Received { len, more }) => {
                 counters.bytes_in.add(len as u64);
+                self.transferred += len as u64;
                 Ok(Filled::Bytes { len: kept + len, more })
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
@@ -440,6 +567,7 @@ impl Connection {
             Ok(Received { len: 0, .. }) => Ok(Filled::Kept { len: 0, ended: true }),
             Ok(Received { len, .. }) => {
                 counters.bytes_in.add(len as u64);
+                self.transferred += len as u64;
                 let done = self.unparsed.len() >= whole;
                 Ok(if done { Filled::Large } else { Filled::Bytes { len: 0, more: true } })
             }
@@ -543,6 +671,7 @@ impl Connection {
     pub(in crate::server) fn shutdown_write(&mut self) {
         self.lingers = true;
         self.unparsed = Vec::new();
+        self.reserved_input = 0;
         if let Some(tls) = &mut self.tls {
             tls.send_close_notify(&mut self.socket);
         }
@@ -576,6 +705,7 @@ impl Connection {
             match send(&mut self.socket, &mut self.tls, bytes) {
                 Ok(written) => {
                     counters.bytes_out.add(written as u64);
+                    self.transferred += written as u64;
                     self.sent += written;
                     if self.out.is_split() && self.sent == self.out.first().len() {
                         self.out.remove_first();

@@ -176,11 +176,11 @@ impl Driver {
         if let Some(scripts) = context.scripts.clone() {
             shard.set_script_engine(scripts);
         }
-        let client_bytes = context.memory.per_shard(MemoryPart::ClientBuffers) as usize;
+        let client_buffers = Arc::clone(&context.memory.client_buffers);
         Ok(Driver {
             shard,
             shards,
-            sockets: Sockets::new(poll, client_bytes, Arc::clone(&context.counters)),
+            sockets: Sockets::new(poll, client_buffers, Arc::clone(&context.counters)),
             lanes: Lanes::new(context.number, shards),
             lane_flow: LaneFlow::default(),
             gathers: Gathers::default(),
@@ -366,8 +366,10 @@ impl Driver {
         self.send_batches();
         self.drain_inbox();
         self.fire_timers();
+        self.repeat_postponed_requests();
         self.continue_redis_clients();
         self.evict_largest_clients();
+        self.evict_stalled_clients();
         // Closing a lane steps the shard, so it comes before the append.
         self.close_scheduled();
         self.report_drained();
@@ -481,8 +483,10 @@ impl Driver {
         match completion {
             Completion::Reply(origin, frame) => self.reply(origin, *frame),
             Completion::Step(origin, frame) => self.step(Event::Client(origin, *frame)),
-            Completion::Commands(origin, commands) => self.step(Event::Commands(origin, commands)),
-            Completion::Replies(origin, replies) => self.on_replies(origin, replies),
+            Completion::Commands(origin, commands) => {
+                self.run_batch_of_other_driver(origin, commands)
+            }
+            Completion::Replies(origin, replies, _share) => self.on_replies(origin, replies),
             Completion::StepAnswered(id, response) => self.step(Event::StepAnswered(id, response)),
             Completion::Gathered(origin, gathered) => self.gathered(origin, gathered),
             Completion::Gather(origin, question) => {
@@ -522,6 +526,7 @@ impl Driver {
             Completion::CheckLane(member, check) => self.check_lane(member, check),
             Completion::Publish(publish) => self.on_queued_message(&publish),
             Completion::Backfill(allowances) => self.shard.allow_backfill(&allowances),
+            Completion::Room(connection) => self.on_room(connection),
             Completion::SecretsChanged => self.close_unauthorised(),
             Completion::Unresponsive(verdicts) => self.on_unresponsive(&verdicts),
             Completion::Lane(lane) => self.on_new_lane(lane),

@@ -10,13 +10,15 @@ use ringdove_core::shard::event::{Effect, Event, Origin, ReservedConnection};
 use ringdove_core::shard::{Sender, To};
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{
-    self, Content, Frame, Header, HeaderSpec, Kind, LaneCheck, Request, RequestOutcome,
+    self, Content, Frame, Header, HeaderSpec, Kind, LaneCheck, MetricLabel, Request, RequestOutcome,
 };
 
 use super::connection::{Connection, Role};
 use super::driver::Driver;
-use super::in_flight::InFlight;
+use super::in_flight::{InFlight, RequestKey};
+use super::large_replies::TINY_REPLY_BYTES;
 use crate::server::actor_gc::retirement_notices;
+use crate::server::memory::client_buffers::SMALL_CLIENT_BYTES;
 use crate::server::network::lanes::Direction;
 use crate::server::queues::inbox::Completion;
 
@@ -50,7 +52,10 @@ impl Driver {
                     bytes: frame.len(),
                     kind: label,
                     at: self.now.elapsed,
-                    key: key.into(),
+                    key: match label {
+                        MetricLabel::Get => RequestKey::in_frame(key, frame),
+                        _ => RequestKey::of(key),
+                    },
                 };
                 let request = header.request;
                 if self.stopping || !in_flight.begin(request, entry) {
@@ -134,6 +139,8 @@ impl Driver {
     fn deliver_reply(&mut self, origin: Origin, frame: &[u8]) {
         let here = origin.driver == self.context.number
             && !ReservedConnection::includes(origin.connection);
+        let is_low = self.sockets.pressure().low_memory;
+        let unchecked_bytes = if is_low { TINY_REPLY_BYTES } else { SMALL_CLIENT_BYTES };
         // A client that has closed meanwhile gets no reply.
         let at = self.sockets.connections.index_of(origin.connection).filter(|_| here);
         let connection = at.and_then(|at| self.sockets.connections.get_mut(at));
@@ -141,11 +148,11 @@ impl Driver {
             return self.reply(origin, as_message(frame));
         }
         let Some((at, connection)) = at.zip(connection) else { return };
-        let full = connection.overfull();
+        let full = connection.overfull() || frame.len() > unchecked_bytes;
         let Role::Client(in_flight) = &mut connection.role else {
             return self.reply(origin, as_message(frame));
         };
-        // The slow path decides whether this reply must be replaced by an error.
+        // The slow path decides whether this reply must wait, or be replaced by an error.
         if full {
             return self.reply(origin, as_message(frame));
         }

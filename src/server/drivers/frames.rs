@@ -37,7 +37,9 @@ impl Driver {
                 self.sockets.schedule_read(at);
                 break;
             }
-            match connection.fill(&mut buffer, &self.context.counters) {
+            let Some(limit) = self.read_limit(at) else { break };
+            let Some(connection) = self.sockets.connections.get_mut(at) else { break };
+            match connection.fill(&mut buffer[..limit], &self.context.counters) {
                 Ok(Filled::Bytes { len, more }) => {
                     self.handle_frames(at, &buffer[..len], &mut turn);
                     self.flush_send_buffer();
@@ -140,14 +142,6 @@ impl Driver {
             }
             // A Redis connection carries no frames.
             Some(Role::Redis(_)) | None => {}
-        }
-    }
-
-    /// Disconnects the clients that use the most memory until the total is within its limit.
-    pub(in crate::server) fn evict_largest_clients(&mut self) {
-        while let Some(at) = self.sockets.largest_client() {
-            self.context.counters.clients_refused.increment();
-            self.close(at, "it held too much");
         }
     }
 

@@ -12,8 +12,9 @@
 //! - `redis_discovery` tells Redis clients which nodes to use, and `redis_channels` carries their
 //!   messages to subscribers. `redis_ring` moves them to the buckets of their databases, and shares
 //!   their scripts.
-//! - `shared_messages` counts the messages that subscribers share, and `reported_events` drops repeated
-//!   notifications. `turn` limits how long one client is served at a time.
+//! - `uploads` and `large_replies` make clients wait for room in the node's client buffers, with the
+//!   help of `room_queue`, `client_room` and `repeatable`. `eviction` disconnects those that keep it from others.
+//! - `reported_events` drops repeated notifications. `turn` limits how long one client is served at a time.
 //! - `overload` limits the commands that all clients have in flight, and `reading` reads them in turn.
 //! - `revocation` closes connections whose credentials are no longer valid, and `vanished_clients`
 //!   those whose machine has gone.
@@ -21,10 +22,12 @@
 mod activity;
 mod append_deferral;
 mod batches;
+mod client_room;
 pub(super) mod clients;
 pub(super) mod connection;
 mod deletions;
 pub(super) mod driver;
+mod eviction;
 pub(super) mod fast_path;
 pub(super) mod frames;
 pub(super) mod gather;
@@ -33,6 +36,7 @@ mod index_writer;
 mod lane_buffers;
 mod lane_flow;
 mod lane_replacement;
+mod large_replies;
 mod load_shedding;
 pub(super) mod log_appender;
 pub(super) mod members;
@@ -46,11 +50,13 @@ mod redis_channels;
 mod redis_client;
 mod redis_discovery;
 mod redis_ring;
+mod repeatable;
 mod reported_events;
 pub(super) mod revocation;
-mod shared_messages;
+mod room_queue;
 pub(super) mod slab;
 pub(super) mod sockets;
 mod turn;
+mod uploads;
 mod vanished_clients;
 mod waits;

@@ -20,10 +20,10 @@ use ringdove_core::shard::event::Origin;
 use ringdove_io::security::TokenError;
 use ringdove_protocol::wire::{FailureReason, Response, SideEffect};
 
-use super::connection::{BUFFER_BYTES, Connection};
+use super::connection::Connection;
 use super::driver::Driver;
 use super::frames::MAX_READS_PER_ROUND;
-use super::in_flight::InFlight;
+use super::in_flight::{InFlight, RequestKey};
 use super::redis_broker::broker;
 use super::redis_client::ReadAhead;
 use super::turn::Turn;
@@ -153,8 +153,9 @@ impl Driver {
                 self.sockets.schedule_read(at);
                 break;
             }
+            let Some(limit) = self.read_limit(at) else { break };
             let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-            let buffer = &mut self.buffer[..most.min(BUFFER_BYTES)];
+            let buffer = &mut self.buffer[..most.min(limit)];
             match connection.receive_commands(buffer, until_empty, &self.context.counters) {
                 Ok(has_more) => more = has_more,
                 Err(error) => return self.close(at, &error.to_string()),
@@ -389,12 +390,13 @@ impl Driver {
             bytes: spec.bytes,
             kind: spec.label,
             at: self.now.elapsed,
-            key: Box::default(),
+            key: RequestKey::default(),
         };
         assert!(redis.in_flight.begin(request, entry), "a session numbers its requests");
         if redis.input.ended {
             message.limit_wait(0);
         }
+        redis.in_flight.repeatable.keep(request, &message);
         if message.wait_ms().is_some() {
             // The node reads ahead from now on.
             self.sockets.resume(at);

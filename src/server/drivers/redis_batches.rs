@@ -105,7 +105,8 @@ impl Driver {
     pub(super) fn on_replies(&mut self, origin: BatchOrigin, replies: ReplyBatch) {
         if origin.driver != self.context.number {
             self.context.counters.handoffs.increment();
-            return self.outbox.push((origin.driver, Completion::Replies(origin, replies)));
+            let share = self.count_batched_replies(&replies);
+            return self.outbox.push((origin.driver, Completion::Replies(origin, replies, share)));
         }
         let mut batch =
             self.batches.sent.remove(&origin.batch).expect("each command gets one reply");
@@ -121,9 +122,10 @@ impl Driver {
             }
             // A client that has closed meanwhile gets no reply.
             let Some(at) = self.sockets.connections.index_of(connection) else { continue };
+            let command = batch.commands.at(offset);
+            let reply = self.admit_batched_reply(at, command.access, reply);
             let client = self.sockets.connections.get_mut(at).and_then(Connection::as_redis);
             let Some((redis, out)) = client else { continue };
-            let command = batch.commands.at(offset);
             let outcome = match reply {
                 BatchedReply::Done(_) | BatchedReply::Short(_) => Some(RequestOutcome::Ok),
                 BatchedReply::Unknown { .. } => Some(RequestOutcome::Unknown),

@@ -14,7 +14,7 @@ use ringdove_protocol::wire::{Notification, Payload, Publish};
 use super::driver::Driver;
 use crate::server::network::listen::canonical;
 use crate::server::queues::inbox::Completion;
-use crate::server::queues::subscribers::{Match, Subscriber, Subscribers};
+use crate::server::queues::subscribers::{Match, Subscriber, Subscribers, queued_size};
 
 /// A subscriber is disconnected when a message finds this many bytes unsent.
 const UNREAD_BYTES_MAX: usize = 32 << 20;
@@ -100,6 +100,9 @@ impl Driver {
 
     /// Passes a message to the subscribers of all drivers of this node.
     fn spread(&mut self, publish: &Publish) {
+        let counted = (self.shards > 1 || publish.message.len() >= SHARED_MESSAGE_BYTES_MIN)
+            .then(|| self.counted(publish));
+        let publish = counted.as_ref().unwrap_or(publish);
         for (number, driver) in (0..).zip(self.context.drivers.iter()) {
             if number == self.context.number || !driver.subscribers().wait_for(&publish.channel) {
                 continue;
@@ -113,6 +116,14 @@ impl Driver {
         self.deliver_message(publish);
     }
 
+    /// The same message, which counts once for all drivers and subscribers until the last has
+    /// dropped it. Uploads of further large messages wait for that.
+    fn counted(&self, publish: &Publish) -> Publish {
+        let mut share = self.sockets.messages.share();
+        share.set(queued_size(publish));
+        Publish { message: share.attach_to(publish.message.clone()), ..publish.clone() }
+    }
+
     /// Passes a message to the subscribers of this driver.
     fn deliver_message(&mut self, publish: &Publish) {
         let now_ms = self.now.wall_ms;
@@ -123,10 +134,6 @@ impl Driver {
         let bytes = publish.message.len();
         let is_shared = bytes >= SHARED_MESSAGE_BYTES_MIN
             && bytes.saturating_mul(matches.len()) >= SHARED_TOTAL_BYTES_MIN;
-        let shared = is_shared.then(|| Publish {
-            message: self.sockets.shared_messages.share(publish.message.clone()),
-            ..publish.clone()
-        });
         for Match { connection, pattern, is_allowed } in matches {
             let Some(at) = self.sockets.connections.index_of(connection) else { continue };
             let Some(connection) = self.sockets.connections.get_mut(at) else { continue };
@@ -141,11 +148,10 @@ impl Driver {
             } else if is_allowed && unsent >= UNREAD_BYTES_MAX {
                 self.close_slow_subscriber(at, unsent);
             } else if is_allowed {
-                match &shared {
-                    Some(shared) => {
-                        redis.session.push_shared_message(shared, pattern.as_ref(), out)
-                    }
-                    None => redis.session.push_message(publish, pattern.as_ref(), out),
+                if is_shared {
+                    redis.session.push_shared_message(publish, pattern.as_ref(), out);
+                } else {
+                    redis.session.push_message(publish, pattern.as_ref(), out);
                 }
                 self.replied(at);
                 // Copies add up quickly, so the limit cannot wait for the end of the round.

@@ -2,19 +2,20 @@
 //!
 //! Many clients send a whole pipeline before they read a reply. While a client's replies are backed
 //! up, its commands wait. If the node also stopped reading, the two would deadlock. So the node
-//! *reads ahead*: it buffers the rest of the pipeline, within the memory limit of `sockets.rs`.
+//! *reads ahead*: it buffers the rest of the pipeline, as far as there is room (`uploads.rs`).
 //!
 //! It also reads ahead while a command waits for a change. A client's close arrives only after all
 //! its bytes, so the node would otherwise pop an element for a client that has gone.
 //!
 //! Invariant: commands are parsed in the order of their bytes, and only bytes that have arrived
-//! take memory. Not here: the socket (`connection.rs`), and the requests of commands (`redis.rs`).
+//! or have been reserved take memory. Not here: the socket (`connection.rs`), and the requests of commands (`redis.rs`).
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use ringdove_core::resp::{Arguments, Parsed, Parser, ProtocolError, Request, Session};
 
+use super::client_room::CLIENT_KEEP_BYTES;
 use super::in_flight::{InFlightRequests, Pressure};
 
 /// The node reads ahead once a client has read no reply for this long. A client that reads while it
@@ -28,8 +29,16 @@ const CROWDED_WINDOW_BYTES: usize = 1 << 20;
 const BEHIND_DELETE_BYTES: usize = 64 << 20;
 /// Small reads are joined up to this size, so that the backlog has few parts.
 const CHUNK_BYTES: usize = 64 << 10;
-/// The buffer of a large command grows by this much beyond its known length.
-const SLACK_BYTES: usize = 256 << 10;
+/// The buffer of a large command grows by this much beyond its known length, for the options that
+/// may follow a value.
+const SLACK_BYTES: usize = 1 << 10;
+/// The least and the most input that is reserved at a time if its length is unknown.
+const STEP_BYTES_MIN: usize = 16 << 10;
+const STEP_BYTES_MAX: usize = 1 << 20;
+/// A command of this length keeps its input buffer, instead of being copied out of it.
+const IN_PLACE_BYTES: usize = 256 << 10;
+/// What an argument takes besides its bytes: its position in the parser, and its slice.
+const ARGUMENT_OVERHEAD_BYTES: usize = 48;
 
 /// A client that speaks the Redis protocol.
 #[derive(Debug)]
@@ -93,7 +102,9 @@ impl RedisClient {
 
     /// Whether the client's next command must wait for earlier ones.
     pub(in crate::server) fn is_busy(&self) -> bool {
-        self.session.is_busy() || self.deferred.is_some() && self.session.has_commands()
+        self.session.is_busy()
+            || self.in_flight.repeatable.has_postponed()
+            || self.deferred.is_some() && self.session.has_commands()
     }
 
     /// Whether a command in flight must learn when the client has gone. The end of a connection
@@ -106,18 +117,22 @@ impl RedisClient {
 
     /// The bytes of replies, unsent or expected, at which the client's next command waits.
     pub(in crate::server) fn window(&self, pressure: Pressure) -> usize {
+        // A postponed request waits for the unsent replies, so these count as backed up.
+        if self.in_flight.repeatable.has_postponed() {
+            return CLIENT_KEEP_BYTES;
+        }
         let window =
             if self.is_under_memory_pressure { CROWDED_WINDOW_BYTES } else { WINDOW_BYTES };
-        window.min(pressure.unsent_max())
+        window.min(pressure.client_bytes_max())
     }
 
-    /// The memory of the client's commands and replies, apart from the connection's output buffer.
-    pub(in crate::server) fn buffer_memory(&self) -> usize {
+    /// The memory of the client's commands and replies, apart from its input and output.
+    #[inline]
+    pub(in crate::server) fn command_memory(&self) -> usize {
         let deferred = self.deferred.as_ref().map_or(0, |(_, len)| *len);
-        self.input.buffer_memory()
-            + self.session.held()
+        self.session.held()
+            + self.session.running_bytes()
             + self.session.transaction_bytes()
-            + self.session.subscription_bytes()
             + deferred
     }
 
@@ -152,6 +167,12 @@ pub(in crate::server) struct Input {
     backlog: VecDeque<Vec<u8>>,
     /// The capacity of those parts.
     backlog_bytes: usize,
+    /// Their length.
+    backlog_len: usize,
+    /// The least length of the next command, if the parser has found it incomplete.
+    needs: usize,
+    /// The length of input for which there is room, until the next command is taken.
+    pub(super) reserved: usize,
     /// Whether the client has closed its side.
     pub(in crate::server) ended: bool,
 }
@@ -159,6 +180,7 @@ pub(in crate::server) struct Input {
 impl Input {
     /// Adds bytes from the socket.
     pub(in crate::server) fn push(&mut self, bytes: &[u8]) {
+        self.backlog_len += bytes.len();
         if let Some(last) = self.backlog.back_mut().filter(|last| last.len() < CHUNK_BYTES) {
             self.backlog_bytes -= last.capacity();
             last.extend_from_slice(bytes);
@@ -186,6 +208,10 @@ impl Input {
     /// Drops this many bytes of whole commands.
     pub(in crate::server) fn skip(&mut self, len: usize) {
         self.start += len;
+        if len > 0 {
+            self.needs = 0;
+            self.reserved = 0;
+        }
         if self.start == self.bytes.len() {
             (self.bytes, self.start) = (Vec::new(), 0);
         }
@@ -194,8 +220,17 @@ impl Input {
     /// Takes the next command, or says how many bytes it needs.
     pub(in crate::server) fn parse(&mut self) -> Result<Parsed, ProtocolError> {
         loop {
-            let parsed = self.parser.parse(&self.bytes[self.start..])?;
+            let is_in_place = self.start == 0 && self.needs >= IN_PLACE_BYTES;
+            let parsed = if is_in_place {
+                self.parser.parse_in_place(&mut self.bytes)?
+            } else {
+                self.parser.parse(&self.bytes[self.start..])?
+            };
+            if let Parsed::Needs(needs) = parsed {
+                self.needs = needs;
+            }
             match parsed {
+                Parsed::Command(..) if is_in_place => (self.needs, self.reserved) = (0, 0),
                 Parsed::Command(_, len) => self.skip(len),
                 Parsed::Needs(needs) if self.take_from_backlog(needs) => continue,
                 Parsed::Needs(_) if self.start > 0 => {
@@ -213,6 +248,42 @@ impl Input {
         *self = Input { ended: self.ended, ..Input::default() };
     }
 
+    /// The number of unparsed bytes.
+    #[inline]
+    pub(super) fn len(&self) -> usize {
+        self.bytes.len() - self.start + self.backlog_len
+    }
+
+    /// Whether the input may have a whole command.
+    pub(super) fn may_be_complete(&self) -> bool {
+        self.len() >= self.needs.max(1)
+    }
+
+    /// The least memory that the next command will take, if it is incomplete.
+    pub(super) fn announced_memory(&self) -> Option<usize> {
+        let (arrived, missing) = self.parser.argument_counts();
+        (self.needs > self.len())
+            .then(|| self.needs + (arrived + missing) * ARGUMENT_OVERHEAD_BYTES)
+    }
+
+    /// The length of input to reserve before more is read, on a node with this limit.
+    pub(super) fn next_reservation(&self, limit: usize) -> usize {
+        let have = self.len();
+        if have >= self.needs {
+            return have + (have / 4).clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
+        }
+        grown_len(have, self.needs).min(limit + SLACK_BYTES).max(have + STEP_BYTES_MIN)
+    }
+
+    /// The memory of the input, including what is reserved.
+    #[inline]
+    pub(super) fn memory(&self) -> usize {
+        let (arrived, missing) = self.parser.argument_counts();
+        let arguments = if self.reserved > 0 { arrived + missing } else { arrived };
+        self.buffer_memory().max(self.reserved) + arguments * ARGUMENT_OVERHEAD_BYTES
+    }
+
+    #[inline]
     fn buffer_memory(&self) -> usize {
         self.bytes.capacity() + self.backlog_bytes
     }
@@ -222,6 +293,7 @@ impl Input {
     fn take_from_backlog(&mut self, needs: usize) -> bool {
         let Some(part) = self.backlog.pop_front() else { return false };
         self.backlog_bytes -= part.capacity();
+        self.backlog_len -= part.len();
         if self.bytes.is_empty() {
             self.bytes = part;
             return true;
@@ -231,13 +303,19 @@ impl Input {
         }
         let (have, len) = (self.bytes.len(), self.bytes.len() + part.len());
         if len > self.bytes.capacity() {
-            // The buffer at most doubles, because an announced length alone must not make the node
-            // allocate megabytes. It grows by at least a quarter, or copying a command of many
-            // short arguments would take quadratic time.
-            let room = (needs + SLACK_BYTES).clamp(have + have / 4, have * 2).max(len);
+            // Beyond its reservation the buffer at most doubles, because an announced length alone
+            // must not make the node allocate megabytes.
+            let most = if self.reserved >= len { self.reserved } else { have * 2 };
+            let room = grown_len(have, needs).min(most).max(len);
             self.bytes.reserve_exact(room - have);
         }
         self.bytes.extend_from_slice(&part);
         true
     }
+}
+
+/// The size to which the buffer of an incomplete command grows. That is by at least a quarter, or
+/// copying a command of many short arguments would take quadratic time.
+fn grown_len(have: usize, needs: usize) -> usize {
+    (needs + SLACK_BYTES).max(have + have / 4)
 }

@@ -1,8 +1,7 @@
 //! A driver's sockets: which ones will be read, written or closed, and the memory that they take.
 //!
-//! The memory of clients' buffers is bounded. Each client has a limit on unsent replies. When all
-//! clients of a driver together use too much, the driver first stops reading from clients with
-//! unsent replies, and then disconnects the one that uses the most.
+//! Each client has a limit on unsent replies, which is much lower while the node's client buffers
+//! are short of memory.
 //!
 //! Invariant: a connection that backpressure left unread is read again once there is room, even if
 //! its socket reports no new event. Not here: one socket's buffers (`connection.rs`), and the
@@ -15,12 +14,12 @@ use std::time::Duration;
 use mio::{Interest, Poll, Token};
 use ringdove_protocol::timeouts::TimeoutFactor;
 
-use super::connection::Connection;
+use super::client_room::ClientRoom;
+use super::connection::{Connection, Role};
 use super::in_flight::Pressure;
-use super::shared_messages::SharedMessages;
 use super::slab::Slab;
+use crate::server::memory::client_buffers::{Account, Claim, ClientBuffers, STALL_CHECK_INTERVAL};
 use crate::server::metrics::counters::Counters;
-use crate::server::network::listen::canonical;
 
 /// How long the other end of a closing connection has to read the reason.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,12 +44,18 @@ pub(in crate::server) struct Sockets {
     unauthenticated: VecDeque<(Duration, u64)>,
     /// Connections to be read again at a later time, the earliest first.
     postponed: VecDeque<(Duration, u64)>,
-    /// The memory that the clients' buffers take, in bytes.
-    buffer_memory: usize,
-    /// The messages that those buffers share, which are not in `buffer_memory`.
-    pub(super) shared_messages: SharedMessages,
-    /// The memory that the clients' buffers may take, in bytes.
-    limit: usize,
+    /// Clients whose postponed requests may be repeated now.
+    to_repeat: Vec<usize>,
+    /// The memory of all clients of the node.
+    pub(super) buffers: Arc<ClientBuffers>,
+    /// Counts the published messages that subscribers share.
+    pub(super) messages: Account,
+    /// Whether a client has grown so much that one may have to be disconnected.
+    pub(super) may_hold_too_much: bool,
+    /// When the clients that hold room are checked for progress, if there are any.
+    pub(super) next_stall_check: Option<Duration>,
+    /// When the current round began.
+    now: Duration,
     /// The estimated size of the replies to the Redis reads in flight.
     expected: usize,
     /// Whether the shard is shedding load.
@@ -61,8 +66,12 @@ pub(in crate::server) struct Sockets {
 }
 
 impl Sockets {
-    /// Starts without sockets. The buffers of all clients together may take `limit` bytes.
-    pub(in crate::server) fn new(poll: Poll, limit: usize, counters: Arc<Counters>) -> Self {
+    /// Starts without sockets.
+    pub(in crate::server) fn new(
+        poll: Poll,
+        buffers: Arc<ClientBuffers>,
+        counters: Arc<Counters>,
+    ) -> Self {
         Sockets {
             connections: Slab::default(),
             poll,
@@ -73,9 +82,12 @@ impl Sockets {
             lingering: VecDeque::new(),
             unauthenticated: VecDeque::new(),
             postponed: VecDeque::new(),
-            buffer_memory: 0,
-            shared_messages: SharedMessages::default(),
-            limit,
+            to_repeat: Vec::new(),
+            messages: Account::new(&buffers),
+            buffers,
+            may_hold_too_much: false,
+            next_stall_check: None,
+            now: Duration::ZERO,
             expected: 0,
             overloaded: false,
             has_unread_requests: false,
@@ -84,17 +96,21 @@ impl Sockets {
 
     /// Whether there is work to do without waiting for a socket event.
     pub(in crate::server) fn busy(&self) -> bool {
-        !(self.to_read.is_empty() && self.to_close.is_empty() && self.dirty.is_empty())
+        !(self.to_read.is_empty()
+            && self.to_close.is_empty()
+            && self.dirty.is_empty()
+            && self.to_repeat.is_empty())
     }
 
-    /// When the next connection must be closed, or read again.
+    /// When the next connection must be closed, read again, or checked for progress.
     pub(in crate::server) fn next_deadline(&self) -> Option<Duration> {
         let first = [self.lingering.front(), self.unauthenticated.front(), self.postponed.front()];
-        first.into_iter().flatten().map(|(until, _)| *until).min()
+        first.into_iter().flatten().map(|(until, _)| *until).chain(self.next_stall_check).min()
     }
 
     /// Takes the connections that must be read again, even without a socket event.
     pub(in crate::server) fn take_to_read(&mut self, now: Duration) -> Vec<usize> {
+        self.now = now;
         while let Some(&(due, id)) = self.postponed.front()
             && due <= now
         {
@@ -143,40 +159,10 @@ impl Sockets {
         self.unauthenticated.push_back((now + LOGIN_TIMEOUT * factor, self.connections.id(at)));
     }
 
-    /// The bytes that count toward the limit.
-    fn memory(&self) -> usize {
-        self.buffer_memory + self.shared_messages.bytes()
-    }
-
-    /// The client whose buffers are largest, if all clients together exceed the limit. Logs a
-    /// warning.
-    pub(in crate::server) fn largest_client(&self) -> Option<usize> {
-        if self.memory() <= self.limit {
-            return None;
-        }
-        let held = |it: &Connection| it.accounted_memory + it.shared_bytes();
-        let holders = self.connections.iter().filter(|(_, it)| held(it) > 0);
-        let (at, connection) = holders.max_by_key(|(_, it)| (it.is_unresponsive, held(it)))?;
-        let peer = connection.socket.peer_addr();
-        let peer = peer
-            .map_or_else(|_| "an unknown address".to_owned(), |peer| canonical(peer).to_string());
-        log::warn!(
-            "unfinished requests and unread answers of clients take {} bytes, and the limit is {}; \
-             the client with the most, {} bytes, at {peer}, is disconnected; it should read its \
-             answers sooner or send shorter pipelines, or else raise `request-bytes` in the \
-             configuration of the node",
-            self.memory(),
-            self.limit,
-            held(connection)
-        );
-        Some(at)
-    }
-
     /// Removes a connection, which closes it.
     pub(in crate::server) fn remove(&mut self, at: usize) -> Option<Connection> {
         let mut connection = self.connections.remove(at)?;
         self.expected -= connection.as_redis().map_or(0, |(redis, _)| redis.counted);
-        self.buffer_memory -= connection.accounted_memory;
         Some(connection)
     }
 
@@ -188,6 +174,9 @@ impl Sockets {
         if let Err(error) = registry.register(&mut connection.socket, Token(at), interest) {
             log::error!("a new connection cannot be polled, and is closed: {error}");
             return None;
+        }
+        if !matches!(connection.role, Role::Lane(_)) {
+            connection.room = Some(ClientRoom::new(Claim::new(&self.buffers)));
         }
         let placed = self.connections.insert(connection);
         assert_eq!(placed, at);
@@ -259,6 +248,7 @@ impl Sockets {
             connection.account_lane(unsent, written.as_ref().err());
             match written {
                 Ok(true) => self.mark_dirty(at),
+                Ok(false) if self.buffers.is_crowded() => connection.shrink(),
                 Ok(false) => {}
                 Err(error) => {
                     // Closing may step the shard. This round's append is done, so that must wait
@@ -289,28 +279,53 @@ impl Sockets {
         }
     }
 
-    /// Updates the count of the memory that a client's buffers use.
+    /// Updates the count of the memory that a client uses.
     pub(in crate::server) fn account_memory(&mut self, at: usize) {
-        let Some(connection) = self.connections.get_mut(at) else { return };
-        let buffer_memory = connection.buffer_memory();
-        self.buffer_memory -= std::mem::replace(&mut connection.accounted_memory, buffer_memory);
-        self.buffer_memory += buffer_memory;
+        let Some(connection) = self.connections.get_mut(at).filter(|it| it.room.is_some()) else {
+            return;
+        };
+        connection.split_output();
+        let usage = connection.usage();
+        if let Some(room) = &mut connection.room {
+            room.claim.set(usage);
+        }
+        if connection.held() > 0 {
+            self.may_hold_too_much |=
+                connection.has_outgrown(self.buffers.limit()) || self.buffers.is_overrun();
+            self.next_stall_check.get_or_insert(self.now + STALL_CHECK_INTERVAL);
+        }
+        if connection.in_flight().is_some_and(|it| it.repeatable.has_postponed())
+            && let Some(room) = connection.room.as_mut().filter(|it| !it.claim.is_waiting())
+            && !std::mem::replace(&mut room.is_repeat_scheduled, true)
+        {
+            self.to_repeat.push(at);
+        }
+    }
+
+    /// Takes the clients whose postponed requests may be repeated now.
+    pub(super) fn take_to_repeat(&mut self) -> Vec<usize> {
+        let to_repeat = std::mem::take(&mut self.to_repeat);
+        for at in &to_repeat {
+            if let Some(room) = self.connections.get_mut(*at).and_then(|it| it.room.as_mut()) {
+                room.is_repeat_scheduled = false;
+            }
+        }
+        to_repeat
     }
 
     /// Updates the estimate of a Redis client's pending replies, and narrows its window if needed.
-    /// Redis replies cannot be refused, so they must fit before they are requested.
+    /// A reply that finds no room must be read again, so it is better not to ask for it yet.
     pub(in crate::server) fn account_expected_replies(&mut self, at: usize) {
         let connection = self.connections.get_mut(at);
         let Some((redis, _)) = connection.and_then(Connection::as_redis) else { return };
         self.expected -= std::mem::replace(&mut redis.counted, redis.session.expected());
         self.expected += redis.counted;
-        // A buffer may take four times the bytes that wait in it.
-        let memory = self.buffer_memory + self.shared_messages.bytes();
-        redis.is_under_memory_pressure = memory + self.expected > self.limit / 4;
+        redis.is_under_memory_pressure =
+            self.buffers.variable() + self.expected > self.buffers.limit() / 4;
     }
 
     /// The resources that the driver is short of.
     pub(in crate::server) fn pressure(&self) -> Pressure {
-        Pressure { low_memory: self.memory() > self.limit / 2, overloaded: self.overloaded }
+        Pressure { low_memory: self.buffers.is_low(), overloaded: self.overloaded }
     }
 }

@@ -1,4 +1,4 @@
-//! Passes a request from the HTTP front to the node's [`LocalClient`], with access control and a
+//! Passes a request from the HTTP front to the node's local client, with access control and a
 //! deadline.
 
 use std::net::SocketAddr;
@@ -15,6 +15,7 @@ use ringdove_protocol::wire::{
     MetricLabel, Options, PlacementInfo, Question, Request, RequestOutcome, Response, SideEffect,
 };
 
+use super::client_memory::ClientMemory;
 use super::connection::Connection;
 use super::timeouts::Timeouts;
 use crate::http::problem::Problem;
@@ -22,8 +23,11 @@ use crate::http::ring_changes;
 use crate::http::typed::errors::{is_list, wrong_type};
 use crate::http::writes;
 use crate::server::auth::access::{Access, NEEDS_TLS, audit};
+use crate::server::memory::client_buffers::{
+    ExpectedReply, LARGE_REPLY_BYTES, Share, may_return_values, repeatable_bytes,
+};
 use crate::server::metrics::slow_log::Answered;
-use crate::server::queues::local_client::LocalClient;
+use crate::server::queues::local_client::{LocalClient, PendingReply, Stopped};
 use crate::server::state::context::NodeContext;
 
 /// The node, and the rights of the client that sent a request.
@@ -139,6 +143,85 @@ impl Deadline {
     }
 }
 
+/// A request in flight. If its reply finds no room and it had no effect, it is repeated once that size
+/// has been reserved. The time that it waits for room does not count towards its deadline.
+pub(super) struct Asked {
+    pending: PendingReply,
+    deadline: Deadline,
+    /// How long the request may wait for a change.
+    wait: Duration,
+    repeatable: Option<Box<Repeatable>>,
+    /// The size of the reply, while it waits for room.
+    missing: Option<usize>,
+    /// The room of the reply, once it has arrived.
+    pub(super) share: Option<Share>,
+}
+
+struct Repeatable {
+    request: Request,
+    expected: ExpectedReply,
+}
+
+impl Asked {
+    /// Sends a request that may wait this long for a change.
+    pub(super) fn start(
+        context: &RequestContext,
+        message: Request,
+        wait: Duration,
+    ) -> Result<Self, Stopped> {
+        Asked::start_with(context, message, wait, context.connection.memory.share())
+    }
+
+    fn start_with(
+        context: &RequestContext,
+        message: Request,
+        wait: Duration,
+        share: Share,
+    ) -> Result<Self, Stopped> {
+        let deadline = Deadline::of(&message, &context.timeouts).extended(wait);
+        let mut repeatable = None;
+        let pending = LocalClient::start_announced(context, message, |origin, request| {
+            repeatable = may_return_values(request).then(|| {
+                let expected = context.memory.client_buffers.expect_reply(origin, share, 0);
+                Box::new(Repeatable { request: request.clone(), expected })
+            });
+        })?;
+        Ok(Asked { pending, deadline, wait, repeatable, missing: None, share: None })
+    }
+
+    /// Waits for the reply. The outer error is for a shard that does not answer, or for a lack of
+    /// room that lasts. If the call is cancelled, the next call still gets the reply.
+    pub(super) async fn reply(
+        &mut self,
+        context: &RequestContext,
+    ) -> Result<Result<Response, Stopped>, Problem> {
+        loop {
+            if let Some((bytes, repeatable)) = self.missing.zip(self.repeatable.as_ref()) {
+                let mut share = context.connection.memory.share();
+                Box::pin(ClientMemory::grow(&mut share, bytes, context.timeouts.body)).await?;
+                match Asked::start_with(context, repeatable.request.clone(), self.wait, share) {
+                    Ok(again) => *self = again,
+                    Err(stopped) => return Ok(Err(stopped)),
+                }
+            }
+            let reply = self.deadline.wait(self.pending.reply()).await?;
+            let is_large = reply.as_ref().is_ok_and(|reply| {
+                repeatable_bytes(reply) > LARGE_REPLY_BYTES
+                    || matches!(reply, Response::Failure(FailureReason::TooManyLargeBodies))
+            });
+            let repeatable = self.repeatable.as_ref().filter(|_| is_large);
+            let Some(reply_room) = repeatable.and_then(|it| it.expected.take()) else {
+                return Ok(reply);
+            };
+            self.missing = reply_room.dropped;
+            if self.missing.is_none() {
+                self.share = Some(reply_room.share);
+                return Ok(reply);
+            }
+        }
+    }
+}
+
 /// Authorises a request, sends it through the local client, and records its outcome and latency.
 /// `Err(None)` means that the node stopped before it could answer.
 pub(super) async fn ask(
@@ -168,8 +251,14 @@ pub(super) async fn ask_with_wait(
     let key = message.keyed().map(|it| (it.key.clone(), it.options.with_by_policy(by_policy)));
     let is_serial = kind != MetricLabel::Watch
         && message.requirement().is_some_and(|it| it.feature == Some(Feature::Serial));
-    let deadline = Deadline::of(&message, &context.timeouts).extended(wait);
-    let reply = deadline.wait(LocalClient::ask(context, message)).await;
+    let reply = match Asked::start(context, message, wait) {
+        Ok(mut asked) => {
+            let reply = asked.reply(context).await;
+            context.connection.memory.replace_reply(asked.share);
+            reply
+        }
+        Err(stopped) => Ok(Err(stopped)),
+    };
     let outcome =
         if let Ok(Ok(reply)) = &reply { reply.spec().outcome } else { RequestOutcome::Unknown };
     context.record(kind, key.as_ref().map(|(key, _)| key), outcome, began);

@@ -22,16 +22,17 @@ use ringdove_io::rt;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{self, MetricLabel, Request, RequestOutcome};
 
-use super::ask::{Deadline, RequestContext};
-use super::body::{Content, Upload, counted};
+use super::ask::{Asked, RequestContext};
+use super::body::{Content, Upload};
+use super::client_memory::{ClientMemory, SMALL_BODY_BYTES, no_room};
 use crate::http::batch_lines::{self, BatchParameters, BatchText, LineRequest};
 use crate::http::content::check_trailers;
 use crate::http::headers::check_type;
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::writes::BatchTtl;
-use crate::server::memory::Reservation;
-use crate::server::queues::local_client::{LocalClient, PendingReply, Stopped};
+use crate::server::memory::client_buffers::Share;
+use crate::server::queues::local_client::Stopped;
 
 /// The content types of newline-delimited JSON.
 const CONTENT_TYPES: [&str; 2] = ["application/x-ndjson", "application/jsonl"];
@@ -44,6 +45,10 @@ const WINDOW: usize = 64;
 const INITIAL_WINDOW: usize = 4;
 /// The most bytes of lines, or of answers, that a batch has in flight.
 const WINDOW_BYTES: usize = 16 << 20;
+/// The limit that replaces it while the client buffers are short of memory.
+const LOW_MEMORY_WINDOW_BYTES: usize = 64 << 10;
+/// The most bytes of a piece of the body.
+const PIECE_BYTES: usize = super::HEAD_BYTES;
 /// How long a client may send nothing while none of its requests is in flight.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -59,7 +64,7 @@ pub(super) async fn answer(
     check_type(&head.headers, &CONTENT_TYPES)?;
     context.pass_startup_gate(parameters.timeout_ms()).await;
     let mut batch = Batch {
-        reservation: context.http.body_budget.try_reserve(0)?,
+        share: context.connection.memory.share(),
         context: context.clone(),
         parameters,
         ttl,
@@ -102,7 +107,8 @@ struct Batch {
     /// end.
     unread: BytesMut,
     searched: usize,
-    reservation: Reservation,
+    /// The room of those bytes, and of the lines in flight.
+    share: Share,
     /// A request that waits for an earlier one with the same key.
     next: Option<(Request, LineRequest, usize)>,
     in_flight: VecDeque<PendingLine>,
@@ -118,6 +124,10 @@ struct Batch {
 }
 
 /// One line of the batch, until its answer has been sent.
+#[allow(
+    clippy::large_enum_variant,
+    reason = "few lines are rejected, and a box would cost an allocation"
+)]
 enum PendingLine {
     /// The line's request is in flight.
     InFlight {
@@ -127,8 +137,7 @@ enum PendingLine {
         kind: MetricLabel,
         began: Instant,
         bytes: usize,
-        pending: PendingReply,
-        deadline: Deadline,
+        pending: Asked,
     },
     /// The line had no effect, and this error is its answer.
     Rejected(Problem),
@@ -158,7 +167,7 @@ impl Batch {
                 self.in_flight.pop_front();
                 return Some(line.into());
             }
-            let reads = self.may_start();
+            let reads = self.may_start() && self.make_room().await;
             if self.in_flight.is_empty() && !(reads && self.body.is_some()) {
                 return self.final_error.take().map(|problem| problem.document().into());
             }
@@ -173,7 +182,10 @@ impl Batch {
     fn handle(&mut self, event: BatchEvent) -> Option<Bytes> {
         match event {
             BatchEvent::Reply(reply) => return Some(self.line(reply)),
-            BatchEvent::Body(Some(Ok(frame))) => self.take(frame),
+            BatchEvent::Body(Some(Ok(frame))) => {
+                self.context.connection.memory.on_parsed();
+                self.take(frame);
+            }
             BatchEvent::Body(None) => {
                 self.body = None;
                 self.append(&[], true);
@@ -195,9 +207,9 @@ impl Batch {
     /// Waits for the answer to the oldest request or, if `reads`, for more of the body.
     async fn wait(&mut self, reads: bool) -> BatchEvent {
         let Batch { body, in_flight, context, .. } = self;
-        let reply = in_flight.front().and_then(|entry| match entry {
-            PendingLine::InFlight { pending, deadline, .. } => {
-                Some(async { BatchEvent::Reply(deadline.wait(pending.reply()).await) })
+        let reply = in_flight.front_mut().and_then(|entry| match entry {
+            PendingLine::InFlight { pending, .. } => {
+                Some(async { BatchEvent::Reply(pending.reply(context).await) })
             }
             PendingLine::Rejected(_) => None,
         });
@@ -213,18 +225,62 @@ impl Batch {
         match (reply, more) {
             (Some(reply), Some(more)) => reply.or(more).await,
             (Some(reply), None) => reply.await,
-            (None, Some(more)) => rt::timeout(IDLE_TIMEOUT, more.or(invalidated))
-                .await
-                .unwrap_or(BatchEvent::IdleTimeout),
+            (None, Some(more)) => {
+                let _awaited = context.connection.memory.await_body();
+                let event = rt::timeout(IDLE_TIMEOUT, more.or(invalidated)).await;
+                event.unwrap_or(BatchEvent::IdleTimeout)
+            }
             (None, None) => BatchEvent::IdleTimeout,
         }
     }
 
+    /// Reserves room for the next piece of the body. Returns whether it may be read. The batch waits
+    /// for room only if none of its own requests will release any.
+    async fn make_room(&mut self) -> bool {
+        let memory = &self.context.connection.memory;
+        let has_little = self.unread.len() + self.bytes <= SMALL_BODY_BYTES;
+        if has_little || self.body.is_none() {
+            if self.unread.capacity() > 2 * PIECE_BYTES && has_little {
+                self.unread = BytesMut::from(&self.unread[..]);
+            }
+            self.share.set(if has_little { 0 } else { self.unread.capacity() + self.bytes });
+            return true;
+        }
+        let needed = self.unread.len() + PIECE_BYTES;
+        let capacity = match self.unread.capacity() {
+            capacity if capacity >= needed => capacity,
+            capacity => (2 * capacity).min(LINE_BYTES + PIECE_BYTES).max(needed),
+        };
+        let bytes = capacity + self.bytes;
+        let grown = if !self.in_flight.is_empty() {
+            if !self.share.try_set(bytes) {
+                return false;
+            }
+            Ok(())
+        } else if self.unread.len() > memory.buffers.limit() {
+            Err(no_room())
+        } else {
+            ClientMemory::grow(&mut self.share, bytes, self.context.timeouts.body).await
+        };
+        if let Err(problem) = grown {
+            self.stop(problem);
+            return false;
+        }
+        if capacity > self.unread.capacity() {
+            let mut larger = BytesMut::with_capacity(capacity);
+            larger.extend_from_slice(&self.unread);
+            self.unread = larger;
+        }
+        true
+    }
+
     /// Whether another request may be started.
     fn may_start(&self) -> bool {
+        let is_low = self.context.memory.client_buffers.is_low();
+        let window_bytes = if is_low { LOW_MEMORY_WINDOW_BYTES } else { WINDOW_BYTES };
         // Assume that every answer in flight is as large as the largest one so far.
-        let most = self.window.min(self.node_window).min(WINDOW_BYTES / self.largest).max(1);
-        self.next.is_none() && self.in_flight.len() < most && self.bytes < WINDOW_BYTES
+        let most = self.window.min(self.node_window).min(window_bytes / self.largest).max(1);
+        self.next.is_none() && self.in_flight.len() < most && self.bytes < window_bytes
     }
 
     /// Starts requests while there are complete lines and the window has room.
@@ -267,22 +323,14 @@ impl Batch {
             let problem = Problem::forbidden(denial.to_string());
             return self.in_flight.push_back(PendingLine::Rejected(problem));
         }
-        let (kind, began, deadline) =
-            (message.spec().label, Instant::now(), Deadline::of(&message, &self.context.timeouts));
+        let kind = message.spec().label;
+        let began = Instant::now();
         let options = message.options();
-        match LocalClient::start(&self.context, message) {
+        match Asked::start(&self.context, message, Duration::ZERO) {
             Ok(pending) => {
                 self.bytes += bytes;
-                let entry = PendingLine::InFlight {
-                    key,
-                    options,
-                    asked,
-                    kind,
-                    began,
-                    bytes,
-                    pending,
-                    deadline,
-                };
+                let entry =
+                    PendingLine::InFlight { key, options, asked, kind, began, bytes, pending };
                 self.in_flight.push_back(entry);
             }
             Err(_stopped) => self.stop(Problem::stopping()),
@@ -302,6 +350,10 @@ impl Batch {
         };
         let line = self.unread.split_to(self.searched + end + 1);
         self.searched = 0;
+        if line.len() > PIECE_BYTES {
+            // The rest must not keep the buffer of a long line alive.
+            self.unread = BytesMut::from(&self.unread[..]);
+        }
         Some(line)
     }
 
@@ -315,15 +367,8 @@ impl Batch {
 
     /// Adds a piece of the body to the unread bytes.
     fn append(&mut self, piece: &[u8], is_last: bool) {
-        let data = match self.text.decode(piece, is_last) {
-            Ok(data) => data,
-            Err(problem) => return self.stop(problem),
-        };
-        match self.context.http.body_budget.try_reserve(self.unread.len() + data.len()) {
-            Ok(reservation) => {
-                self.reservation = reservation;
-                self.unread.extend_from_slice(&data);
-            }
+        match self.text.decode(piece, is_last) {
+            Ok(data) => self.unread.extend_from_slice(&data),
             Err(problem) => self.stop(problem),
         }
     }
@@ -338,7 +383,7 @@ impl Batch {
 
     /// The answer line for the reply to the oldest request in flight.
     fn line(&mut self, reply: Result<Result<wire::Response, Stopped>, Problem>) -> Bytes {
-        let Some(PendingLine::InFlight { key, options, asked, kind, began, bytes, .. }) =
+        let Some(PendingLine::InFlight { key, options, asked, kind, began, bytes, pending }) =
             self.in_flight.pop_front()
         else {
             return Bytes::new();
@@ -356,7 +401,6 @@ impl Batch {
             Err(stalled) => stalled.document(),
         };
         self.largest = self.largest.max(line.len());
-        counted(&self.context.http.body_budget, line.into())
-            .unwrap_or_else(|problem| problem.document().into())
+        self.context.connection.memory.counted(line.into(), pending.share)
     }
 }

@@ -1,10 +1,10 @@
 //! The bodies of requests and responses, and the memory that they take.
 //!
-//! Invariant: memory is reserved as bytes arrive, whatever `Content-Length` announces, and released
-//! once they are written. All connections share one budget.
+//! Invariant: once a body is more than small, its whole length is reserved before the node reads on.
+//! It keeps that room until its request is answered, and a response keeps its room until it is written.
 
 use std::convert::Infallible;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -14,11 +14,11 @@ use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
 use ringdove_io::rt;
 
+use super::client_memory::{ClientMemory, SMALL_BODY_BYTES, no_room};
 use crate::http::FullResponse;
 use crate::http::content::{check_trailers, waits_for_continue};
 use crate::http::problem::Problem;
-use crate::server::memory::Reservation;
-use crate::server::state::http_state::BodyBudget;
+use crate::server::memory::client_buffers::Share;
 
 /// How much of a refused request's body is read, and for how long, to keep its connection open.
 const DISCARD_BYTES: usize = 64 * 1024;
@@ -27,32 +27,13 @@ const DISCARD_TIMEOUT: Duration = Duration::from_millis(250);
 /// The body of a response.
 pub(super) type Content = UnsyncBoxBody<Bytes, Infallible>;
 
-/// Bytes that hold their reservation until they are written.
-struct Counted(Bytes, #[allow(dead_code, reason = "it is only dropped")] Reservation);
-
-impl AsRef<[u8]> for Counted {
-    fn as_ref(&self) -> &[u8] {
-        &self.0
-    }
-}
-
-/// Reserves memory for `bytes`, and returns bytes that release it when they are dropped.
-pub(super) fn counted(budget: &BodyBudget, bytes: Bytes) -> Result<Bytes, Problem> {
-    let reservation = budget.try_reserve(bytes.len())?;
-    Ok(if reservation.bytes() == 0 {
-        bytes
-    } else {
-        Bytes::from_owner(Counted(bytes, reservation))
-    })
-}
-
-/// Charges a response's body to the budget. Returns an error response instead if the budget is used
-/// up.
-pub(super) fn sized(budget: &BodyBudget, response: FullResponse) -> Response<Content> {
+/// Counts a response's body in the client buffers. Returns an error response instead if no room was
+/// reserved for a large one, and the node is in danger.
+pub(super) fn sized(memory: &ClientMemory, response: FullResponse) -> Response<Content> {
     let (head, body) = response.into_parts();
-    let response = match counted(budget, body) {
-        Ok(body) => Response::from_parts(head, body),
-        Err(problem) => problem.response(),
+    let response = match memory.replace_reply(None) {
+        None if !memory.may_send_unreserved(body.len()) => no_room().response(),
+        reply => Response::from_parts(head, memory.counted(body, reply)),
     };
     response.map(|body| Full::new(body).boxed_unsync())
 }
@@ -87,28 +68,16 @@ impl Upload {
     /// read.
     pub(super) async fn read(
         &mut self,
-        budget: &BodyBudget,
+        memory: &ClientMemory,
         most: usize,
         timeout: Duration,
-    ) -> Result<(Bytes, Reservation), Problem> {
+    ) -> Result<(Bytes, Share), Problem> {
         let Some(body) = &mut self.body else { return Err(Problem::wrong_answer()) };
-        let too_large = || {
-            Problem::new(
-                StatusCode::PAYLOAD_TOO_LARGE,
-                "too_large",
-                format!("the body has more than {most} bytes; nothing was done"),
-                "split it into parts with a key each",
-            )
-        };
         if body.size_hint().lower() > most as u64 {
-            return Err(too_large());
+            return Err(too_large(most));
         }
         self.waits = false;
-        let all = collect(budget, body, most, too_large);
-        rt::timeout(timeout, all).await.unwrap_or_else(|_| {
-            let message = format!("the body took longer than {timeout:?}; nothing was done");
-            Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message, "try again"))
-        })
+        collect(memory, body, most, timeout).await
     }
 
     /// Discards a short unread rest of the body. Returns whether the connection can take another
@@ -133,38 +102,67 @@ impl Upload {
     }
 }
 
+fn too_large(most: usize) -> Problem {
+    Problem::new(
+        StatusCode::PAYLOAD_TOO_LARGE,
+        "too_large",
+        format!("the body has more than {most} bytes; nothing was done"),
+        "split it into parts with a key each",
+    )
+}
+
+/// Reads a body. The client has `timeout` for it, and so has each wait for room.
 async fn collect(
-    budget: &BodyBudget,
+    memory: &ClientMemory,
     body: &mut Incoming,
     most: usize,
-    too_large: impl Fn() -> Problem,
-) -> Result<(Bytes, Reservation), Problem> {
-    let (mut all, mut reservation) = (Vec::new(), budget.try_reserve(0)?);
+    timeout: Duration,
+) -> Result<(Bytes, Share), Problem> {
+    let mut all = Vec::new();
+    let mut share = memory.share();
+    let mut deadline = Instant::now() + timeout;
     let declared = body.size_hint().exact().and_then(|len| usize::try_from(len).ok());
-    while let Some(frame) = body.frame().await {
+    let limit = memory.buffers.limit();
+    while !body.is_end_stream() {
+        let awaited = memory.await_body();
+        let left = deadline.saturating_duration_since(Instant::now());
+        let frame = rt::timeout(left, body.frame()).await.map_err(|_| {
+            let message = format!("the body took longer than {timeout:?}; nothing was done");
+            Problem::new(StatusCode::REQUEST_TIMEOUT, "too_slow", message, "try again")
+        })?;
+        drop(awaited);
+        memory.on_parsed();
+        let Some(frame) = frame else { break };
         let frame = frame.map_err(|error| {
             let message = format!("the body did not arrive: {error}; nothing was done");
             Problem::invalid(message, "send all of it")
         })?;
         frame.trailers_ref().map(check_trailers).transpose()?;
         let Ok(data) = frame.into_data() else { continue };
-        if all.len() + data.len() > most {
-            return Err(too_large());
+        let needed = all.len() + data.len();
+        if needed > most {
+            return Err(too_large(most));
         }
-        // The buffer grows by doubling, and the reservation must cover its capacity.
-        if all.len() + data.len() > all.capacity() {
-            let needed = all.len() + data.len();
-            let doubled = (2 * all.capacity()).min(declared.unwrap_or(most)).max(needed);
-            // A body must not compete with its own earlier reservation, or with its spare room.
-            drop(reservation);
-            let capacity;
-            (reservation, capacity) = match budget.try_reserve(doubled) {
-                Ok(reservation) => (reservation, doubled),
-                Err(_) => (budget.try_reserve(needed)?, needed),
+        if needed > all.capacity() {
+            let is_small = needed <= SMALL_BODY_BYTES;
+            if !is_small && needed > limit {
+                return Err(no_room());
+            }
+            let doubled = (2 * all.capacity()).min(declared.unwrap_or(most));
+            let capacity = match declared {
+                _ if is_small => doubled.min(SMALL_BODY_BYTES),
+                Some(declared) => declared.min(limit),
+                None => doubled.min(limit),
             };
+            let capacity = capacity.max(needed);
+            if !is_small {
+                let began = Instant::now();
+                ClientMemory::grow(&mut share, capacity, timeout).await?;
+                deadline += began.elapsed();
+            }
             all.reserve_exact(capacity - all.len());
         }
         all.extend_from_slice(&data);
     }
-    Ok((all.into(), reservation))
+    Ok((all.into(), share))
 }

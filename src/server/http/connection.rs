@@ -1,19 +1,22 @@
-//! What a request that waits must know of its connection.
+//! What a request must know of its connection.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ringdove_io::rt::{self, TcpStream};
 
+use super::client_memory::ClientMemory;
+
 /// A client's connection, beside the handle through which hyper serves it.
 pub(super) struct Connection {
     socket: TcpStream,
     is_streaming: AtomicBool,
+    pub(super) memory: ClientMemory,
 }
 
 impl Connection {
     /// The connection on this socket.
-    pub(super) fn new(socket: TcpStream) -> Self {
-        Connection { socket, is_streaming: AtomicBool::new(false) }
+    pub(super) fn new(socket: TcpStream, memory: ClientMemory) -> Self {
+        Connection { socket, is_streaming: AtomicBool::new(false), memory }
     }
 
     /// Waits until the client closes the connection or sends anything more.

@@ -20,7 +20,8 @@ use ringdove_protocol::wire::{
 };
 
 use super::ask::{RequestContext, ask};
-use super::body::{self, Content, counted};
+use super::body::{self, Content};
+use super::client_memory::{SMALL_BODY_BYTES, no_room};
 use super::waiting::{EARLY_ANSWER_PAUSE, Interruption, Waiter};
 use crate::http::feed::{self, EVENT_STREAM, Events};
 use crate::http::problem::Problem;
@@ -61,7 +62,7 @@ pub(super) async fn answer(
     };
     let mut response = negotiation::select(&head.headers, feed::page_response(&page))?;
     response.headers_mut().insert(VARY, HeaderValue::from_static("accept"));
-    Ok(body::sized(&context.http.body_budget, response))
+    Ok(body::sized(&context.connection.memory, response))
 }
 
 fn request(query: &ChangeQuery, wait_ms: u32) -> Request {
@@ -191,14 +192,18 @@ impl EventStream {
     /// The events for a page. The cursor moves past the page only if there is memory for them.
     fn render(&mut self, page: &ChangePage) -> Result<Bytes, Problem> {
         let mut events = self.events.clone();
-        let text = counted(&self.waiter.context.http.stream_budget, events.of_page(page).into());
-        if text.is_err() {
+        let text = Bytes::from(events.of_page(page));
+        let memory = &self.waiter.context.connection.memory;
+        // Slow streams must not keep large values out, so they leave most of the room to those.
+        let has_room = memory.buffers.variable() + text.len() <= memory.buffers.limit() / 4;
+        if text.len() > SMALL_BODY_BYTES && !has_room {
             // Small pages are not counted, so the stream goes on with those.
             self.query.limit = 1;
-            return text;
+            return Err(no_room());
         }
+        let text = memory.counted(text, None);
         (self.events, self.query.cursor) = (events, Some(page.cursor.clone()));
         self.query.limit = STREAM_PAGE_CHANGES.min(self.query.limit * 4);
-        text
+        Ok(text)
     }
 }

@@ -10,10 +10,10 @@
 //! - The node's own threads have the request's `timeout` plus 10 s, or 120 s without one (503, or
 //!   504 for a change).
 //! - The requests on one connection run one after the other (the next one waits).
-//! - The bodies of all connections together may be as large as the requests that one shard holds
-//!   (503).
-//! - Long polls and streams may take half of the node's client connections (503). The unsent events
-//!   of all streams have a budget of their own, a quarter of that for bodies (smaller pages).
+//! - Large bodies wait for room in the node's client buffers, for 120 s at most (503). A client that
+//!   keeps room from others without sending or reading loses its connection.
+//! - Long polls and streams may take half of the node's client connections (503). Streams take large
+//!   pages only while the client buffers are less than a quarter full (smaller pages).
 //!
 //! A client that vanishes loses its connection after half a minute (`listener/vanished.rs`). So does
 //! one that does not read a response other than a stream ([`rt::end_when_gone`]).
@@ -32,6 +32,7 @@ mod ask;
 mod batch;
 mod body;
 mod bucket_health;
+mod client_memory;
 mod connection;
 mod feed;
 mod figures;
@@ -39,6 +40,7 @@ mod health;
 mod history;
 mod keys;
 mod long_poll;
+mod metered_stream;
 mod metrics;
 mod observers;
 mod policies;
@@ -53,7 +55,6 @@ mod waiting;
 use std::convert::Infallible;
 use std::io;
 use std::net::Shutdown;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,10 +66,13 @@ use ringdove_io::security::Stream;
 use smol_hyper::rt::{FuturesIo, SmolTimer};
 
 use self::ask::RequestContext;
+use self::client_memory::ClientMemory;
 use self::connection::Connection;
+use self::metered_stream::MeteredStream;
 pub(in crate::server) use self::observers::is_observer;
 use self::timeouts::Timeouts;
 use crate::server::auth::access::Access;
+use crate::server::memory::client_buffers::Stall;
 use crate::server::queues::inbox::Permit;
 use crate::server::state::context::NodeContext;
 
@@ -99,11 +103,12 @@ pub(in crate::server) async fn serve_observer(
 ) -> io::Result<()> {
     let Some(_open) = context.connections.join() else { return Ok(()) };
     let socket = stream.socket().clone();
+    let memory = ClientMemory::new(&context.memory.client_buffers, &access);
     let request_context = RequestContext {
         context: Arc::clone(&context),
         access,
         from: socket.peer_addr().ok(),
-        connection: Arc::new(Connection::new(socket)),
+        connection: Arc::new(Connection::new(socket, memory)),
         timeouts: Timeouts::new(context.timeout_factor),
     };
     let service = service_fn(|request| {
@@ -131,8 +136,11 @@ async fn serve_within(
     let socket = stream.socket().clone();
     let _registered = context.http.sockets.register(&socket);
     let from = socket.peer_addr().ok();
-    let client = Arc::new(Connection::new(socket.clone()));
+    let memory = ClientMemory::new(&context.memory.client_buffers, &access);
+    let client = Arc::new(Connection::new(socket.clone(), memory));
+    let stream = MeteredStream { stream, memory: &client.memory };
     let service = service_fn(|request| {
+        client.memory.on_parsed();
         let (access, connection) = (access.clone(), Arc::clone(&client));
         let context =
             RequestContext { context: Arc::clone(&context), access, from, connection, timeouts };
@@ -143,10 +151,12 @@ async fn serve_within(
         .header_read_timeout(timeouts.head)
         // A client may half-close after its last request, and still wait for the responses.
         .half_close(true)
+        // Otherwise hyper copies each body into a buffer that never shrinks.
+        .writev(true)
         .max_buf_size(HEAD_BYTES)
         .max_header_size(HEAD_BYTES)
         .serve_connection(FuturesIo::new(stream), service);
-    let mut connection = pin!(connection);
+    let mut connection = Box::pin(connection);
     let finishing = async {
         context.connections.finishing().await;
         None
@@ -158,11 +168,11 @@ async fn serve_within(
                 // An idle connection closes now, any other one after its request.
                 connection.as_mut().graceful_shutdown();
                 if !client.is_streaming() {
-                    return connection.await;
+                    return connection.as_mut().await;
                 }
                 // A client that does not read its stream must not hold up the node. It loses
                 // nothing, because it continues from its cursor.
-                rt::timeout(STREAM_GRACE, connection).await.unwrap_or(Ok(()))
+                rt::timeout(STREAM_GRACE, connection.as_mut()).await.unwrap_or(Ok(()))
             }
         }
     };
@@ -170,7 +180,15 @@ async fn serve_within(
         context.connections.aborted().await;
         Ok(())
     };
-    let ended = served.or(over).await;
+    let stalled = async {
+        Stall::warn(from, client.memory.stalled().await);
+        context.drivers[0].counters().clients_refused.increment();
+        Ok(())
+    };
+    let ended = served.or(over).or(stalled).await;
+    // Its bodies must not keep their room while the connection lingers.
+    drop(connection);
+    client.memory.replace_reply(None);
     let _ = rt::timeout(LINGER_TIMEOUT, linger(socket).or(context.connections.finishing())).await;
     ended.map_err(io::Error::other)
 }

@@ -35,7 +35,7 @@ use crate::http::{
 };
 use crate::render::{self, StatusDetails, Volume};
 use crate::server::auth::access::{Access, NEEDS_TLS};
-use crate::server::memory::Reservation;
+use crate::server::memory::client_buffers::Share;
 use crate::server::state::context::NodeContext;
 
 /// The most bytes of a plan or change of the ring.
@@ -54,7 +54,7 @@ pub(super) async fn answer(
     let mut body = Upload::of(&head, body);
     let response = respond(&mut context, &head, &mut body).await;
     let mut response = response
-        .unwrap_or_else(|problem| body::sized(&context.http.body_budget, problem.response()));
+        .unwrap_or_else(|problem| body::sized(&context.connection.memory, problem.response()));
     // hyper closes a connection whose body is unread. Without this header the client would send its
     // next request on it.
     if !body.finish().await {
@@ -75,14 +75,14 @@ async fn respond(
         && route.allows_method(&head.method)
         && let Some(redirect) = console::lead_browser(&head.headers)
     {
-        return Ok(body::sized(&context.http.body_budget, redirect));
+        return Ok(body::sized(&context.connection.memory, redirect));
     }
     if context.access.is_unauthenticated() && !route.is_public() {
         context.access = granted(context, bearer(&head.headers)?)?;
     }
-    let budget = &context.http.body_budget;
+    let memory = &context.connection.memory;
     if !route.allows_method(&head.method) {
-        return Ok(body::sized(budget, wrong_method(&head.method, route.allow_header())));
+        return Ok(body::sized(memory, wrong_method(&head.method, route.allow_header())));
     }
     content::check(head)?;
     let response = match (route, &head.method) {
@@ -95,7 +95,7 @@ async fn respond(
         }
         (route, _) => handle_route(context, route, head, body).await?,
     };
-    Ok(body::sized(budget, response))
+    Ok(body::sized(memory, response))
 }
 
 /// Determines a request's route, unless it came in a way that this node does not accept.
@@ -466,8 +466,8 @@ async fn read_body(
     context: &RequestContext,
     body: &mut Upload,
     most: usize,
-) -> Result<(Bytes, Reservation), Problem> {
+) -> Result<(Bytes, Share), Problem> {
     let invalidated =
         async { Err(context.secrets.wait_until(|_| context.credentials_error()).await) };
-    body.read(&context.http.body_budget, most, context.timeouts.body).or(invalidated).await
+    body.read(&context.connection.memory, most, context.timeouts.body).or(invalidated).await
 }

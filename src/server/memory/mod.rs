@@ -6,6 +6,7 @@
 //! Not here: what a part does at its limit, which its owner decides.
 
 pub(super) mod cgroup;
+pub(super) mod client_buffers;
 mod hints;
 mod lanes;
 pub(super) mod process;
@@ -13,6 +14,7 @@ mod table;
 
 use std::sync::Arc;
 
+use client_buffers::{Account, ClientBuffers};
 pub(super) use lanes::{LaneMemory, MemberMemory};
 pub(super) use ringdove_core::shard::{Budget, Reservation};
 use ringdove_core::shard::{CopyBudgets, RequestMemory};
@@ -30,6 +32,10 @@ use super::data::options::NodeOptions;
 pub(super) struct NodeMemory {
     /// The memory that the node may use, if the system says.
     pub(super) total: Option<u64>,
+    /// Divides the budget of [`MemoryPart::ClientBuffers`] among the clients.
+    pub(super) client_buffers: Arc<ClientBuffers>,
+    /// Their part that the replies to batched commands take on their way between drivers.
+    pub(super) batched_replies: Account,
     pub(super) shards: u16,
     /// In the order of [`MemoryPart::ALL`].
     budgets: [Arc<Budget>; MemoryPart::ALL.len()],
@@ -69,6 +75,7 @@ impl NodeMemory {
             hint_bytes: options.hint_bytes.or(changed(limits.hint_bytes, defaults.hint_bytes)),
         };
         let budgets = MemoryPart::ALL.map(|part| Budget::new(settings.limit(part)));
+        let client_buffers = ClientBuffers::new(&budgets[MemoryPart::ClientBuffers as usize]);
         if let Some(warning) = settings.warning() {
             log::warn!("{warning}");
         }
@@ -80,6 +87,8 @@ impl NodeMemory {
         NodeMemory {
             total: settings.total,
             shards,
+            batched_replies: Account::new(&client_buffers),
+            client_buffers,
             budgets,
             resident_keys: Budget::new(settings.resident_keys_limit()),
             copies: CopyBudgets::new(settings.limit(MemoryPart::Copies)),
@@ -102,6 +111,11 @@ impl NodeMemory {
         };
         let parts = MemoryPart::ALL.into_iter().map(of_part).collect();
         literal::MemoryInfo { available: self.total, resident: process.resident, parts }.build()
+    }
+
+    /// The most client connections for which the node has memory.
+    pub(super) fn clients_max(&self) -> usize {
+        client_buffers::clients_max(self.total)
     }
 
     /// The budget of a part, which all shards share.

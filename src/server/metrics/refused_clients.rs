@@ -94,7 +94,7 @@ impl RefusalReports {
 fn remedy(limit: usize) -> &'static str {
     if limit < CLIENTS_MAX {
         "Look for a program that leaks connections, spread the clients over more nodes, or raise \
-         the node's limit on open files."
+         the node's limit on open files, or its memory if that is less than 2 GiB."
     } else {
         "Look for a program that leaks connections, or spread the clients over more nodes."
     }

@@ -201,7 +201,8 @@ impl Node {
         let kept_logs = report_kept(&directory, notices.clone());
 
         let (control_mailbox, control_inbox, received) = control_channel();
-        let limits = ConnectionLimits::of(raise_limit(), directory.shards);
+        let mut limits = ConnectionLimits::of(raise_limit(), directory.shards);
+        limits.clients = limits.clients.min(memory.clients_max());
         let context = Arc::new(NodeContext {
             name,
             advertise,
@@ -214,7 +215,7 @@ impl Node {
             notices,
             fronts: config.fronts,
             #[cfg(feature = "http")]
-            http: super::state::http_state::HttpState::of(&config, &options, &memory),
+            http: super::state::http_state::HttpState::of(&config, &options),
             memory,
             connections: TaskConnections::new(),
             control: control_mailbox,

@@ -35,6 +35,7 @@ use ringdove_protocol::wire::{
 
 use super::subscribers::Subscribers;
 use crate::server::auth::access::Access;
+use crate::server::memory::client_buffers::Share;
 use crate::server::metrics::activity::DriverActivity;
 use crate::server::metrics::counters::Counters;
 #[cfg(feature = "http")]
@@ -55,7 +56,7 @@ pub(in crate::server) enum Completion {
     /// bound how many wait.
     Commands(BatchOrigin, CommandBatch),
     /// Replies to the commands of a batch that this driver has sent.
-    Replies(BatchOrigin, ReplyBatch),
+    Replies(BatchOrigin, ReplyBatch, Option<Share>),
     /// A step of a transaction for this driver's shard. It is a completion, so that it is never
     /// refused for a full queue.
     Step(Origin, Box<Frame<Request>>),
@@ -98,6 +99,8 @@ pub(in crate::server) enum Completion {
     Topology(Option<Arc<Topology>>),
     /// The lane of this key to this member must be checked.
     CheckLane(MemberNumber, ringdove_protocol::wire::LaneCheck),
+    /// The client on this connection has been granted the room that it has waited for.
+    Room(u64),
     /// A message for this driver's subscribers.
     Publish(Box<Publish>),
     /// How many bytes of missing versions the shard may write to each member from now on.

@@ -157,7 +157,8 @@ impl Table {
     }
 }
 
-fn queued_size(publish: &Publish) -> usize {
+/// The memory of a message that waits.
+pub(in crate::server) fn queued_size(publish: &Publish) -> usize {
     MESSAGE_OVERHEAD_BYTES + publish.bytes()
 }
 

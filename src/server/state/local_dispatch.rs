@@ -25,8 +25,19 @@ impl LocalClient {
         context: &NodeContext,
         message: Request,
     ) -> Result<PendingReply, Stopped> {
+        LocalClient::start_announced(context, message, |_, _| {})
+    }
+
+    /// Like [`LocalClient::start`]. `announce` learns the request's origin before any shard can answer.
+    pub(in crate::server) fn start_announced(
+        context: &NodeContext,
+        message: Request,
+        announce: impl FnOnce(Origin, &Request),
+    ) -> Result<PendingReply, Stopped> {
         let client = &context.local_client;
         let Some((request, mut answer)) = client.begin() else { return Err(Stopped) };
+        let connection = ReservedConnection::Local.id();
+        announce(Origin { driver: 0, connection, request }, &message);
         if let Err(failure) = send(context, (request, &mut answer), message) {
             client.answer(request, Response::Failure(failure));
         }

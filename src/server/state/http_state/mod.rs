@@ -2,7 +2,6 @@
 //!
 //! Not here: serving the connections (`server/http`).
 
-mod body_budget;
 mod sockets;
 
 use std::path::{Path, PathBuf};
@@ -12,11 +11,8 @@ use std::sync::atomic::AtomicUsize;
 use self::sockets::HttpSockets;
 use crate::server::data::config::NodeConfig;
 use crate::server::data::options::NodeOptions;
-use crate::server::memory::{MemoryPart, NodeMemory};
 use crate::server::metrics::timings::Timings;
 use crate::server::network::http_client::HttpClient;
-
-pub(in crate::server) use body_budget::BodyBudget;
 
 /// The shared state of the HTTP front.
 #[derive(Debug)]
@@ -29,11 +25,6 @@ pub(in crate::server) struct HttpState {
     data: PathBuf,
     /// How many threads are measuring the data directory for `/metrics`.
     pub(in crate::server) disk_probes: Arc<AtomicUsize>,
-    /// The memory budget for bodies.
-    pub(in crate::server) body_budget: BodyBudget,
-    /// The memory budget for events that their clients have not read yet. It is separate, so that
-    /// slow streams cannot keep large values out.
-    pub(in crate::server) stream_budget: BodyBudget,
     /// How many long polls and streams are open.
     pub(in crate::server) waiting: Arc<AtomicUsize>,
     /// The open connections.
@@ -46,19 +37,12 @@ pub(in crate::server) struct HttpState {
 
 impl HttpState {
     /// The initial state for a node with this configuration.
-    pub(in crate::server) fn of(
-        config: &NodeConfig,
-        options: &NodeOptions,
-        memory: &NodeMemory,
-    ) -> Self {
-        let body_bytes = memory.of(MemoryPart::ClientBuffers).limit();
+    pub(in crate::server) fn of(config: &NodeConfig, options: &NodeOptions) -> Self {
         HttpState {
             names: config.hosts.clone(),
             has_console: !options.no_console,
             data: config.data.clone(),
             disk_probes: Arc::default(),
-            body_budget: BodyBudget::new(body_bytes),
-            stream_budget: BodyBudget::new(body_bytes / 4),
             waiting: Arc::default(),
             sockets: HttpSockets::default(),
             timings: Timings::default(),

@@ -1,0 +1,86 @@
+//! Decides when a client is disconnected because it holds room without using it.
+//!
+//! Invariant: that happens only while another client waits for room, and only for the time in which
+//! the node was waiting for the client.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use super::{Claim, ClientBuffers, SMALL_CLIENT_BYTES};
+use crate::server::network::listen::canonical;
+
+/// How often the progress of clients that hold room is checked.
+pub(in crate::server) const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a client may hold room without progress while others wait.
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The bytes that a client must send or read within that time.
+const PROGRESS_BYTES: u64 = 4 << 10;
+/// A shorter wait is normal in a burst, and no reason to disconnect anyone.
+const HARMLESS_WAIT: Duration = Duration::from_secs(1);
+
+/// What the waiting clients lack.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::server) struct Shortage {
+    /// Whether one of them has waited for long.
+    is_lasting: bool,
+    /// Whether small clients hold enough to matter.
+    includes_small: bool,
+}
+
+/// How long a client has made no progress.
+#[derive(Debug, Default)]
+pub(in crate::server) struct Stall {
+    since: Option<Instant>,
+    /// The bytes that the client had sent and read by then.
+    transferred: u64,
+}
+
+impl ClientBuffers {
+    /// `None` if no client waits for room.
+    pub(in crate::server) fn shortage(&self, now: Instant) -> Option<Shortage> {
+        let state = self.lock();
+        let firsts = [state.small_queue.first_key_value(), state.large_queue.first_key_value()];
+        let since = firsts.into_iter().flatten().map(|(_, it)| it.since).min()?;
+        Some(Shortage {
+            is_lasting: now.saturating_duration_since(since) >= HARMLESS_WAIT,
+            includes_small: state.small > state.small_pool() / 2,
+        })
+    }
+}
+
+impl Shortage {
+    /// Whether the waiting clients need what this one holds. `shared` are the bytes that it holds
+    /// together with others.
+    pub(in crate::server) fn needs(self, claim: &Claim, shared: usize) -> bool {
+        let is_large = claim.usage().variable > SMALL_CLIENT_BYTES || shared > 0;
+        self.is_lasting && (is_large || self.includes_small || claim.has_overdraft())
+    }
+}
+
+impl Stall {
+    /// Notes that the node waits for the client, which has sent and read this many bytes so far.
+    /// Returns whether it has been stalled for too long.
+    pub(in crate::server) fn is_overdue(&mut self, transferred: u64, now: Instant) -> bool {
+        if self.since.is_none() || transferred - self.transferred >= PROGRESS_BYTES {
+            *self = Stall { since: Some(now), transferred };
+        }
+        self.since.is_some_and(|since| now.duration_since(since) >= STALL_TIMEOUT)
+    }
+
+    /// Notes that the node does not wait for the client, or that the client holds nothing.
+    pub(in crate::server) fn reset(&mut self) {
+        self.since = None;
+    }
+
+    /// Logs that a stalled client is disconnected.
+    pub(in crate::server) fn warn(peer: Option<SocketAddr>, held: usize) {
+        let peer =
+            peer.map_or_else(|| "an unknown address".to_owned(), |it| canonical(it).to_string());
+        log::warn!(
+            "the client at {peer} is disconnected, because it holds {held} bytes of unfinished \
+             requests and unread answers, and has neither sent nor read for {STALL_TIMEOUT:?} while \
+             other clients wait for that memory; it should send each request without a pause and \
+             read its answers sooner, or else give the node more memory"
+        );
+    }
+}
