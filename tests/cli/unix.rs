@@ -152,3 +152,38 @@ fn the_allocator_fits_a_limit_and_its_settings_stay_in_ringdove() {
     command.arg(script);
     assert_eq!(Running::start(command).end().with(0).out.as_bytes(), alone.stdout);
 }
+
+#[test]
+fn a_node_of_256_mib_with_several_shards_serves_a_burst_of_the_largest_reads() {
+    use std::io::{self, Read, Write};
+    use std::net::TcpStream;
+
+    const VALUE_BYTES: u64 = 8 << 20;
+    let limited = ["sh", "-c", r#"ulimit -d 262144; exec "$0" "$@""#];
+    let dir = directory();
+    let start = format!("start --shards 4 --listen 127.0.0.1:0 --data {}", dir.path().display());
+    let peer = Peer::run_by(wrapped(&limited, &start));
+    peer.says("serving cluster ");
+    let connect = || TcpStream::connect(&peer.addr).unwrap();
+    let mut writer = connect();
+    write!(writer, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${VALUE_BYTES}\r\n").unwrap();
+    writer.write_all(&[&vec![b'v'; VALUE_BYTES as usize][..], b"\r\n"].concat()).unwrap();
+    let mut reply = [0; 5];
+    writer.read_exact(&mut reply).unwrap();
+    assert_eq!(&reply, b"+OK\r\n");
+
+    // Together the replies are larger than the node's memory.
+    let readers = Vec::from_iter((0..60).map(|_| connect()));
+    std::thread::scope(|scope| {
+        for mut reader in readers {
+            scope.spawn(move || {
+                reader.write_all(b"GET k\r\n").unwrap();
+                let mut head = [0; 10];
+                reader.read_exact(&mut head).unwrap();
+                assert_eq!(&head, b"$8388608\r\n");
+                let read = io::copy(&mut reader.take(VALUE_BYTES), &mut io::sink());
+                assert_eq!(read.unwrap(), VALUE_BYTES);
+            });
+        }
+    });
+}

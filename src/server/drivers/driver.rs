@@ -20,7 +20,7 @@
 //! (`log_appender.rs`), clients (`clients.rs`), members (`members.rs`), questions to several shards
 //! (`gather.rs`), requests that wait for a change (`waits.rs`), and handshakes (`listener`).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -385,6 +385,7 @@ impl Driver {
         self.publish_stats();
         // Only now may anything leave: every dot of this round is in the log, or the
         // restore-detection file says that it may be missing.
+        self.pass_on_reply_memory();
         for (driver, completion) in self.outbox.drain(..) {
             self.context.drivers[usize::from(driver)].complete(completion);
         }
@@ -395,6 +396,20 @@ impl Driver {
         self.count_replies();
         self.sockets.write_dirty();
         Ok(())
+    }
+
+    /// Frees the memory of the large requests that this round has answered, or lets it follow the
+    /// replies that go to other drivers.
+    fn pass_on_reply_memory(&mut self) {
+        let claims = self.shard.take_answered_memory();
+        if claims.is_empty() {
+            return;
+        }
+        let claims: Arc<[_]> = claims.into();
+        let replies = self.outbox.iter().filter(|(_, it)| matches!(it, Completion::Reply(..)));
+        for driver in BTreeSet::from_iter(replies.map(|(driver, _)| *driver)) {
+            self.outbox.push((driver, Completion::ReplyMemory(Arc::clone(&claims))));
+        }
     }
 
     /// Tells the shard if this round begins much later than it was due, by either clock. The monotonic
@@ -482,6 +497,7 @@ impl Driver {
     fn complete(&mut self, completion: Completion) {
         match completion {
             Completion::Reply(origin, frame) => self.reply(origin, *frame),
+            Completion::ReplyMemory(claims) => drop(claims),
             Completion::Step(origin, frame) => self.step(Event::Client(origin, *frame)),
             Completion::Commands(origin, commands) => {
                 self.run_batch_of_other_driver(origin, commands)

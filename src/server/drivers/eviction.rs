@@ -75,6 +75,7 @@ impl Driver {
             // A blocked client has no way to make progress, so it keeps the little that it needs.
             let is_exempt = connection.in_flight().is_some_and(|it| it.has_waits())
                 && connection.variable() + shared <= SMALL_CLIENT_BYTES;
+            let is_unresponsive = connection.is_unresponsive;
             has_holders |= holds_room;
             let Some(room) = &mut connection.room else { continue };
             if !is_awaited || is_exempt && !room.claim.has_overdraft() {
@@ -83,7 +84,8 @@ impl Driver {
             }
             let is_overdue = room.stall.is_overdue(connection.transferred, now);
             let Some(shortage) = shortage else { continue };
-            if is_overdue && shortage.needs(&room.claim, shared) {
+            // A client whose machine does not answer goes at once, so that its room spares a live one.
+            if (is_overdue || is_unresponsive) && shortage.needs(&room.claim, shared) {
                 Stall::warn(connection.socket.peer_addr().ok(), connection.held());
                 self.evict(at, "it held room without progress");
             } else if has_unsent {

@@ -52,6 +52,9 @@ const MAX_QUEUED_REQUESTS: usize = 8 * 1024;
 pub(in crate::server) enum Completion {
     /// The answer to a request that came in at this driver.
     Reply(Origin, Box<Frame<Response>>),
+    /// The memory of the large replies before this item. It is free when all their drivers have
+    /// dropped it.
+    ReplyMemory(Arc<[ringdove_core::shard::Claim]>),
     /// Commands of another driver's clients for this driver's shard. The limits of those clients
     /// bound how many wait.
     Commands(BatchOrigin, CommandBatch),

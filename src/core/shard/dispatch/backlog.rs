@@ -225,6 +225,13 @@ impl Shard {
         self.core.room.limit_to(memory);
     }
 
+    /// Takes the memory of the large requests that have been answered. The driver drops it once
+    /// their replies have reached their connections, or else replies would pile up on the way.
+    #[inline]
+    pub fn take_answered_memory(&mut self) -> Vec<Claim> {
+        std::mem::take(&mut self.core.room.answered)
+    }
+
     /// The lanes that are full. The driver keeps them up to date.
     #[inline]
     pub fn full_lanes(&mut self) -> &mut FullLanes {
@@ -389,7 +396,7 @@ impl Shard {
         } else if limit != Limit::Small {
             let began = self.core.now.elapsed;
             let large =
-                LargeRequest { token: needs.token, bytes, place, began, _claim: turn.take() };
+                LargeRequest { token: needs.token, bytes, place, began, claim: turn.take() };
             self.core.room.begin(needs.reply_to, large);
         }
         has_room

@@ -96,7 +96,7 @@ pub(in crate::shard) struct LargeRequest {
     pub(in crate::shard) place: Option<MemberNumber>,
     pub(in crate::shard) began: Duration,
     /// Its part of [`RequestMemory::coordinated`].
-    pub(in crate::shard) _claim: Option<Claim>,
+    pub(in crate::shard) claim: Option<Claim>,
 }
 
 /// The room of one shard. `R` identifies a request.
@@ -113,6 +113,8 @@ pub(in crate::shard) struct Room<R> {
     pub(in crate::shard) waiting_keys: HashSet<Token>,
     /// The bytes of large values that are being loaded for other coordinators.
     pub(in crate::shard) fetched_bytes: u64,
+    /// The memory of the large requests that have ended. Their replies may not have left the shard.
+    pub(in crate::shard) answered: Vec<Claim>,
     large: BTreeMap<R, LargeRequest>,
     /// The bytes of `large`, by their place.
     large_bytes: BTreeMap<Option<MemberNumber>, u64>,
@@ -129,6 +131,7 @@ impl<R> Default for Room<R> {
             is_crowded: false,
             waiting_keys: HashSet::default(),
             fetched_bytes: 0,
+            answered: Vec::new(),
             large: BTreeMap::new(),
             large_bytes: BTreeMap::new(),
             forwarded: HashMap::default(),
@@ -198,6 +201,7 @@ impl<R: Copy + Ord> Room<R> {
     fn end_large(&mut self, id: R) {
         let Some(request) = self.large.remove(&id) else { return };
         *self.large_bytes.entry(request.place).or_default() -= request.bytes;
+        self.answered.extend(request.claim);
         if let Some(others) = self.forwarded.get_mut(&request.token) {
             others.retain(|other| *other != id);
             if others.is_empty() {

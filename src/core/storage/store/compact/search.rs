@@ -160,7 +160,7 @@ impl Examine for VictimSearch {
                     .extend(tombstones.into_iter().map(|tombstone| (tombstone, segment)));
             }
             Err(why) => log::warn!(
-                "{name} is damaged: {why}; it stays until all older segments are gone; `ringdove verify DATA-DIRECTORY` names its keys"
+                "{name} cannot be read: {why}; it stays until all older segments are gone; if it is damaged, `ringdove verify DATA-DIRECTORY` names its keys"
             ),
         }
     }
