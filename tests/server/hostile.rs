@@ -200,6 +200,7 @@ fn requests_of_one_write_beyond_the_in_flight_limit_are_answered() {
 #[test]
 fn a_flood_is_refused_in_part_and_each_request_has_one_reply() {
     const IDS: u64 = 1_000;
+    let _real = crate::tools::real_deadlines();
     let cluster = Cluster::start(&[1]);
     put(&cluster.client(0), "k", "v", Level::Quorum);
     let frames = Vec::from_iter((0..IDS).flat_map(|request| get_frame(request + 1, "k")));

@@ -138,19 +138,18 @@ fn every_node_names_the_one_that_takes_no_new_keys() {
     assert!(failure.lacks_key_memory() && failure.next().contains("`key-memory`"), "{failure:?}");
 }
 
-/// A single node with two shards that may use `memory` bytes.
-fn node_with(memory: u64) -> Cluster {
-    let mut cluster = Cluster::start(&[2]);
+/// Starts a cluster's only node again, with `memory` bytes.
+fn restart_with_memory(cluster: &mut Cluster, memory: u64) {
     cluster.nodes[0].take().unwrap().stop();
     cluster.options.memory = Some(memory);
     cluster.start_node(0);
     cluster.wait_until_whole();
-    cluster
 }
 
 #[test]
 fn status_and_the_metrics_show_the_use_and_the_limit_of_each_part() {
-    let cluster = node_with(256 << 20);
+    let mut cluster = Cluster::start(&[2]);
+    restart_with_memory(&mut cluster, 256 << 20);
     for_each_key(&mut Redis::to(cluster.addrs[0]), "SET string:# #", |_| None);
     let client = cluster.client(0);
     let memory = eventually("the keys are measured", || {
@@ -172,18 +171,20 @@ fn status_and_the_metrics_show_the_use_and_the_limit_of_each_part() {
 
 #[test]
 fn a_sorted_set_whose_order_does_not_fit_refuses_ranks_and_stays_usable() {
-    // The order of one set may take a quarter of this.
-    let cluster = node_with(8 << 20);
+    let mut cluster = Cluster::start(&[2]);
     let mut redis = Redis::to(cluster.addrs[0]);
     let name = |number: usize| format!("{number:02000}");
-    for number in 0..1_200 {
+    for number in 0..980 {
         assert_eq!(redis.ask(&format!("ZADD board {number} {}", name(number))), Reply::Number(1));
     }
+    // The order of one set may take a quarter of this, which is enough for 975 such members.
+    restart_with_memory(&mut cluster, 8 << 20);
+    let mut redis = Redis::to(cluster.addrs[0]);
     let refusal = redis.ask("ZRANGE board 0 0");
     assert!(matches!(&refusal, Reply::Error(it) if it.contains("too large")), "{refusal:?}");
     assert_eq!(redis.ask(&format!("ZSCORE board {}", name(7))), Reply::bulk("7"));
-    for number in 0..600 {
+    for number in 0..10 {
         assert_eq!(redis.ask(&format!("ZREM board {}", name(number))), Reply::Number(1));
     }
-    assert_eq!(redis.ask("ZRANGE board 0 0").items(), [Reply::bulk(&name(600))]);
+    assert_eq!(redis.ask("ZRANGE board 0 0").items(), [Reply::bulk(&name(10))]);
 }

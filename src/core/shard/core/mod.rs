@@ -217,7 +217,7 @@ impl Core {
             copying: CopyFlow::new(&config),
             offers: offers::Offers::default(),
             copy_budgets: CopyBudgets::of_one_shard(&config),
-            load_shedder: LoadShedder::default(),
+            load_shedder: LoadShedder::new(config.timeout_factor),
             rejection: RejectionCache::default(),
             room: Room::default(),
             slow_peers: SlowPeers::default(),

@@ -11,6 +11,8 @@
 
 use std::time::Duration;
 
+use ringdove_protocol::timeouts::TimeoutFactor;
+
 /// How long a backlog in the sockets is tolerated before any request is rejected.
 const BURST_TOLERANCE: Duration = Duration::from_secs(1);
 /// If an overload returns within this time, shedding resumes at once. It is likely the same
@@ -60,12 +62,18 @@ pub(in crate::shard) struct LoadShedder {
     /// Until when a new overload is shed at once.
     relapse_until: Duration,
     is_shedding: bool,
+    /// Multiplies [`BURST_TOLERANCE`].
+    timeout_factor: TimeoutFactor,
     /// The time of all rounds since the start, and that of the long ones.
     pub(in crate::shard) worked: Duration,
     pub(in crate::shard) delayed: Duration,
 }
 
 impl LoadShedder {
+    pub(in crate::shard) fn new(timeout_factor: TimeoutFactor) -> Self {
+        LoadShedder { timeout_factor, ..LoadShedder::default() }
+    }
+
     /// Records a round of the driver.
     pub(in crate::shard) fn record_round(&mut self, round: Round) {
         self.busy_rounds = self.busy_rounds.saturating_sub(1);
@@ -107,9 +115,9 @@ impl LoadShedder {
         }
         self.saturated_since =
             (now < self.saturated_until).then(|| self.saturated_since.unwrap_or(now));
-        self.is_shedding = self
-            .saturated_since
-            .is_some_and(|since| now >= since + BURST_TOLERANCE || now < self.relapse_until);
+        self.is_shedding = self.saturated_since.is_some_and(|since| {
+            now >= since + BURST_TOLERANCE * self.timeout_factor || now < self.relapse_until
+        });
         if self.is_shedding {
             self.relapse_until = now + RELAPSE_WINDOW;
         }
