@@ -56,6 +56,14 @@ fn must_trim_now(core: &Core) -> bool {
     core.store.delete_log_memory() > core.config.delete_log_bytes_max && core.disk_takes_marks()
 }
 
+/// About how many deletes exceed the memory of the log. Each step trims them, so they have come since
+/// the last one.
+fn excess_deletes(core: &Core) -> usize {
+    let memory = core.store.delete_log_memory();
+    let excess = memory.saturating_sub(core.config.delete_log_bytes_max);
+    (excess * core.store.delete_count() as u64 / memory.max(1)) as usize
+}
+
 impl AntiEntropy {
     /// Notes a peer's clock of a slot, if the slot has deletes to trim.
     pub(in crate::shard) fn note_peer_clock(
@@ -127,7 +135,8 @@ impl AntiEntropy {
         let Some(TrimPass { mut from, .. }) = self.trim_pass.take_if(|pass| pass.due <= now) else {
             return;
         };
-        let mut left = TRIM_STEPS * core.config.members_per_step;
+        // Deletes may come faster than steps of a fixed size would trim them.
+        let mut left = TRIM_STEPS * core.config.members_per_step + excess_deletes(core);
         while left > 0 {
             // A higher mark is appended to the log, also on a full disk, because compaction can then
             // drop the deletes. Without any room a later round begins anew.

@@ -31,6 +31,10 @@ const SUBKEYS_PER_VISIT: usize = 256;
 const BYTES_PER_KEPT_ENTRY: u64 = 1_200;
 /// After this many rounds without an eviction, all that is left has yet to be saved.
 const FUTILE_ROUNDS_MAX: u32 = 3;
+/// By how much the cache may exceed its size between two steps of eviction.
+const SLACK_BYTES: u64 = 2 << 20;
+/// Looking at one entry is taken to free this much.
+const BYTES_PER_VISIT: u64 = 64;
 
 /// Some entries from the runs.
 type Loaded = VecDeque<(Position, IndexEntry)>;
@@ -69,6 +73,11 @@ impl Index {
         }
         if !self.stored.as_ref().is_some_and(|it| it.may_have(token)) {
             return Ok(false);
+        }
+        // One batch of commands could load hundreds of collections before anything is evicted. Its
+        // commands become requests instead, between which the cache is tended.
+        if !may_wait && self.overflow() > 0 && self.counts_of(token.slot()).subkeys > 0 {
+            return Err(Cold);
         }
         self.load_whole(token, key, may_wait).map(|()| true)
     }
@@ -184,9 +193,16 @@ impl Index {
             && self.hand.futile_rounds < FUTILE_ROUNDS_MAX
     }
 
-    /// Evicts entries until the cache is small enough, or about this many have been looked at.
+    /// The bytes by which the cache exceeds its size and the slack for the loads of one round.
+    fn overflow(&self) -> u64 {
+        let most = self.options.memory.saturating_add(SLACK_BYTES);
+        if self.must_evict() { self.memory().saturating_sub(most) } else { 0 }
+    }
+
+    /// Evicts entries until the cache is small enough, or about this many have been looked at. It
+    /// looks at more if entries are loaded faster than that evicts them.
     pub(in crate::storage) fn evict(&mut self, visits: usize) {
-        let mut left = visits;
+        let mut left = visits.saturating_add((self.overflow() / BYTES_PER_VISIT) as usize);
         while left > 0 && self.must_evict() {
             let next = Slot::new(self.hand.slot).and_then(|from| self.touched.range(from..).next());
             let Some(&slot) = next else {

@@ -29,6 +29,27 @@ fn the_delete_log_keeps_to_its_memory_without_waiting_for_a_round() {
     assert!((LIMIT / 2..=LIMIT).contains(&highest), "{highest} bytes");
 }
 
+#[test]
+fn one_step_trims_all_deletes_that_exceed_the_memory_of_the_log() {
+    const LIMIT: u64 = 4_000;
+    let mut plan = Plan::default();
+    plan.config.delete_log_bytes_max = LIMIT;
+    plan.config.members_per_step = 4;
+    let mut cluster = Cluster::new(plan);
+    cluster.stop(3);
+    let write = |number: u64| put(&format!("{number:0100}"), 1);
+    (0..200).for_each(|number| cluster.client(1, frame(number, write(number))));
+    cluster.settle();
+    for number in 0..200 {
+        let delete = Put { value: None, basis: Basis::Overwrite, ..write(number) };
+        cluster.client(1, frame(200 + number, delete));
+    }
+    cluster.settle();
+    cluster.wait(Duration::from_millis(5));
+    let memory = cluster.shard(1, Slot::FIRST).memory().delete_log;
+    assert!(memory <= LIMIT, "{memory} bytes");
+}
+
 /// Lets a distant replica copy 12 values of 300 kB. Returns the most memory that the copies took at
 /// one node.
 fn memory_of_copies(copy_bytes_max: u64) -> u64 {
