@@ -21,10 +21,11 @@ use ringdove_protocol::wire::{
 };
 
 use crate::shard::Shard;
+use crate::shard::commands::write_rules::{clears_members, members_named, members_stored};
 use crate::shard::core::Core;
 use crate::shard::event::{Origin, ReservedConnection};
 use crate::shard::flow_control::room::{
-    COPIES, FullLanes, LargeRequest, RETRY_INTERVAL, RequestMemory,
+    COPIES, FullLanes, LARGE_BYTES, LargeRequest, RETRY_INTERVAL, RequestMemory,
 };
 use crate::shard::flow_control::shared_limit::Claim;
 use crate::shard::forward::Preference;
@@ -42,6 +43,11 @@ const REQUEST_OVERHEAD: u64 = 256;
 const ACKNOWLEDGEMENT_BYTES: u64 = 64;
 /// How many members that a request names are looked up to estimate its reply.
 const MEMBERS_ESTIMATED_MAX: usize = 16;
+/// The memory of one member's change while it is replicated, besides its name and its value.
+const MEMBER_CHANGE_BYTES: u64 = 256;
+/// A request that may remove this many members counts as large. It is short itself, so the limit on
+/// small requests would admit thousands of them.
+const LARGE_REMOVAL_MEMBERS: usize = 16;
 
 /// What decides whether a request has room.
 #[derive(Debug, Clone, Copy)]
@@ -55,7 +61,7 @@ struct Needs {
     writes: bool,
     /// The bytes of its key and values.
     bytes: u64,
-    /// The bytes of the stored values that it may read.
+    /// The bytes of the stored values that it may read, and of its changes to members.
     stored_bytes: u64,
 }
 
@@ -141,8 +147,8 @@ impl Needs {
         }
         let writes = spec.effect != SideEffect::None;
         let reads = !writes || commands.is_some();
-        let stored_bytes =
-            if reads { stored_bytes(core, head.token, keyed.key, commands) } else { 0 };
+        let read = if reads { stored_bytes(core, head.token, keyed.key, commands) } else { 0 };
+        let changed = if writes { change_bytes(core, head.token, keyed.key, commands) } else { 0 };
         Some(Needs {
             reply_to,
             token: head.token,
@@ -151,7 +157,7 @@ impl Needs {
             scope,
             writes,
             bytes: spec.bytes as u64,
-            stored_bytes,
+            stored_bytes: read + changed,
         })
     }
 
@@ -215,6 +221,20 @@ fn stored_bytes(core: &Core, token: Token, key: &Key, commands: Option<&Commands
     });
     let of_members: u64 = members.take(MEMBERS_ESTIMATED_MAX).map(|it| of_key(&it)).sum();
     (of_key(key) + of_members).min(core.config.frame_values_max)
+}
+
+/// The memory of the changes to members that one batch of a write may have. A plain write has no
+/// `commands`, and may replace a collection.
+fn change_bytes(core: &Core, token: Token, key: &Key, commands: Option<&Commands>) -> u64 {
+    let clears = commands.is_none_or(|it| it.commands.iter().any(clears_members));
+    let removed = if clears { members_stored(core, token, key) } else { 0 };
+    let most = match commands.is_some_and(|it| it.is_transaction) {
+        true => core.config.members_per_transaction,
+        false => core.config.members_per_step,
+    };
+    let members = (commands.map_or(0, members_named) + removed).min(most);
+    let least = if removed >= LARGE_REMOVAL_MEMBERS { LARGE_BYTES } else { 0 };
+    (members as u64 * MEMBER_CHANGE_BYTES).max(least)
 }
 
 impl Shard {
