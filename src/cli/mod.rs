@@ -55,6 +55,10 @@ pub fn main() -> ExitCode {
         Err(error) => return usage(&error).into(),
     };
     let runs_nodes = matches!(cli.command, Command::Start(_) | Command::Demo(_));
+    #[cfg(target_os = "linux")]
+    if runs_nodes {
+        process::allocator::fit_small_node();
+    }
     let start_queues = || log_queue::start(cli.common.timeout_factor, logging::describe_gap);
     let _queues = match runs_nodes.then(start_queues).transpose() {
         Ok(queues) => queues,

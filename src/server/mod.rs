@@ -56,6 +56,8 @@ pub use data::syncer::SyncMode;
 pub(crate) use listener::observers::OBSERVER_NAME;
 #[cfg(feature = "fuzzing")]
 pub(crate) use memory::cgroup::memory_limit as cgroup_memory_limit;
+#[cfg(all(feature = "cli", target_os = "linux"))]
+pub(crate) use memory::process::available_bytes as available_memory;
 pub use metrics::counters::Metrics;
 #[cfg(feature = "cli")]
 pub(crate) use metrics::descriptors::raise_limit as raise_open_files_limit;

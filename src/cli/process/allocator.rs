@@ -9,6 +9,13 @@ use std::process::Command;
 use nix::sys::prctl::{get_thp_disable, set_thp_disable};
 use rustix::process::{Resource, getrlimit};
 
+use crate::server::available_memory;
+
+/// The most memory of a node that counts as small.
+const SMALL_NODE_BYTES: u64 = 1 << 30;
+/// The largest free block that the allocator of a small node keeps.
+const KEPT_BLOCK_KIB_MAX: std::ffi::c_long = 1_024;
+
 /// The variables with which mimalloc reserves little at a time, and makes only the used part
 /// writable.
 const SMALL_ARENAS: [(&str, &str); 3] = [
@@ -32,6 +39,18 @@ pub(crate) fn fit_memory_limits() {
     if let (Ok(program), Some(name)) = (env::current_exe(), arguments.next()) {
         let error = Command::new(program).arg0(name).args(arguments).envs(SMALL_ARENAS).exec();
         eprintln!("note: the allocator could not be fitted to the memory limit: {error}");
+    }
+}
+
+/// On a small node, makes the allocator return the memory of a large value as soon as it is freed.
+///
+/// By default it keeps such memory for some seconds. Under a burst of values of several MiB that is
+/// about 100 MiB, which a larger node can spare, and which saves it the page faults.
+pub(crate) fn fit_small_node() {
+    let is_small = available_memory().is_some_and(|bytes| bytes <= SMALL_NODE_BYTES);
+    if is_small && env::var_os("MIMALLOC_ARENA_PURGE_IMMEDIATE_SIZE").is_none() {
+        let option = mimalloc::sys::mi_option_arena_purge_immediate_size;
+        mimalloc::option_set(option, KEPT_BLOCK_KIB_MAX);
     }
 }
 

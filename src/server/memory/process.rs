@@ -10,7 +10,7 @@ use super::cgroup;
 
 /// The memory of the machine, or less if the process's cgroup or resource limits allow less. `None`
 /// when the system does not say.
-pub(in crate::server) fn available_bytes() -> Option<u64> {
+pub(crate) fn available_bytes() -> Option<u64> {
     let machine = read(Path::new("/proc/meminfo")).and_then(|text| in_bytes(&text, "MemTotal:"));
     [machine, cgroup::memory_limit(&read), reservable_bytes()].into_iter().flatten().min()
 }
