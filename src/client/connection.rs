@@ -35,12 +35,14 @@ use ringdove_protocol::wire::{
 use super::dial::DialedConnection;
 use super::heartbeat::{Heartbeat, Step};
 use super::permits::{Permit, Permits};
+use super::retry_policy::cap_timeout;
 
 /// The limit of requests in flight on one connection. A node serves no more than this per
 /// connection.
 const IN_FLIGHT_MAX: usize = 256;
-/// With this many unsent bytes in the outbox, further requests wait (backpressure).
-const OUTBOX_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// With this many bytes of unanswered requests, further ones wait (backpressure). A node reads no
+/// more than this from a connection, so they would only use up their timeouts in its socket.
+const IN_FLIGHT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The size of one read from the socket.
 const READ_BYTES: usize = 64 * 1024;
 /// How often the sweeper looks for requests that have timed out, while any request is waiting.
@@ -80,6 +82,8 @@ pub(super) enum NoReply {
 pub(super) enum SendError {
     /// The connection had already ended or fallen silent.
     Unusable,
+    /// The earlier requests have taken so long that this one would probably time out.
+    Overloaded,
     /// The request does not fit into a frame.
     Encode(WireError),
 }
@@ -127,8 +131,10 @@ struct Shared {
 #[derive(Debug, Default)]
 struct State {
     outbox: Vec<u8>,
-    /// Requests that wait for room in the outbox, or for the answer to a heartbeat.
+    /// Requests that wait for room, or for the answer to a heartbeat.
     blocked_senders: Vec<Waker>,
+    /// The bytes of the requests in `waiting` that are not answered yet.
+    unanswered_bytes: usize,
     waiting: foldhash::HashMap<u64, WaitingRequest>,
     last_request: u64,
     broken: Option<NoReply>,
@@ -145,7 +151,7 @@ struct WaitingRequest {
     deadlines: Deadlines,
     /// The value of [`Shared::reads`] when the request was sent.
     reads: u64,
-    /// The size of the request's frame.
+    /// The size of the request's frame, until it is answered.
     bytes: usize,
     progress: Progress,
 }
@@ -162,6 +168,18 @@ enum Progress {
 impl State {
     fn is_usable(&self) -> bool {
         self.broken.is_none() && !self.silent
+    }
+
+    /// A request that was dropped is not awaited, but its bytes may still be in the outbox.
+    fn has_room(&self) -> bool {
+        self.unanswered_bytes.max(self.outbox.len()) < IN_FLIGHT_BYTES_MAX
+    }
+
+    /// Frees the room of a request of this size. Returns the requests that may have waited for it.
+    fn free_room(&mut self, bytes: usize) -> Vec<Waker> {
+        let was_full = self.unanswered_bytes >= IN_FLIGHT_BYTES_MAX;
+        self.unanswered_bytes -= bytes;
+        if was_full { std::mem::take(&mut self.blocked_senders) } else { Vec::new() }
     }
 }
 
@@ -231,7 +249,7 @@ impl Shared {
         if !state.is_usable() {
             return None;
         }
-        let bytes = state.waiting.values().map(|waiting| waiting.bytes).sum();
+        let bytes = state.unanswered_bytes;
         // A wait is in use all the time, and only heartbeats show that its node is frozen.
         let is_waited_on = self.carries == Carries::Waits && !state.waiting.is_empty();
         let heartbeat = state.heartbeat.as_mut()?;
@@ -344,10 +362,18 @@ impl Connection {
             true => None,
             false => Some(self.shared.permits.acquire().await.ok_or(SendError::Unusable)?),
         };
-        self.wait_until_ready(deadlines.needs_live_node).await;
+        let full_since = self.wait_until_ready(deadlines.needs_live_node).await;
         let mut state = self.shared.state();
         if !state.is_usable() {
             return Err(SendError::Unusable);
+        }
+        if let Some(since) = full_since {
+            let left = deadlines.reply.saturating_duration_since(Instant::now());
+            // A write that is sent with little time left would end as unknown.
+            if left < 3 * since.elapsed() {
+                return Err(SendError::Overloaded);
+            }
+            cap_timeout(&mut frame.message, left / 2);
         }
         state.last_request += 1;
         frame.request = state.last_request;
@@ -360,6 +386,7 @@ impl Connection {
         let bytes = state.outbox.len() - unsent;
         let waiting = WaitingRequest { deadlines, reads, bytes, progress: Progress::Sent(None) };
         state.waiting.insert(frame.request, waiting);
+        state.unanswered_bytes += bytes;
         state.unanswered_since.get_or_insert_with(Instant::now);
         drop(state);
         // A full channel means that the task has a wake-up pending already.
@@ -372,8 +399,10 @@ impl Connection {
         Ok(SentRequest { connection: Arc::clone(self), request: frame.request, _permit: permit })
     }
 
-    /// Waits until the outbox has room and, if that is needed, the node is known to be alive.
-    async fn wait_until_ready(&self, needs_live_node: bool) {
+    /// Waits until there is room and, if that is needed, the node is known to be alive. Returns since
+    /// when it has waited for room, if it has.
+    async fn wait_until_ready(&self, needs_live_node: bool) -> Option<Instant> {
+        let mut full_since = None;
         poll_fn(|context| {
             let mut state = self.shared.state();
             let mut is_held = false;
@@ -384,13 +413,16 @@ impl Connection {
                 }
                 is_held = needs_live_node && heartbeat.is_in_doubt(now);
             }
-            if state.outbox.len() < OUTBOX_BYTES_MAX && !is_held || !state.is_usable() {
-                return Poll::Ready(());
+            if state.has_room() && !is_held || !state.is_usable() {
+                return Poll::Ready(full_since);
+            }
+            if !state.has_room() {
+                full_since.get_or_insert_with(Instant::now);
             }
             state.blocked_senders.push(context.waker().clone());
             Poll::Pending
         })
-        .await;
+        .await
     }
 }
 
@@ -436,7 +468,11 @@ impl Future for SentRequest {
 
 impl Drop for SentRequest {
     fn drop(&mut self) {
-        self.connection.shared.state().waiting.remove(&self.request);
+        let mut state = self.connection.shared.state();
+        let Some(waiting) = state.waiting.remove(&self.request) else { return };
+        let blocked = state.free_room(waiting.bytes);
+        drop(state);
+        blocked.into_iter().for_each(Waker::wake);
     }
 }
 
@@ -520,10 +556,10 @@ fn deliver(buffer: &mut BytesMut, shared: &Shared) -> Result<(), WireError> {
             Progress::Answered(_) | Progress::TimedOut => continue,
         };
         waiting.progress = Progress::Answered(Box::new(frame.message));
+        let bytes = std::mem::take(&mut waiting.bytes);
+        let blocked = state.free_room(bytes);
         drop(state);
-        if let Some(waker) = waker {
-            waker.wake();
-        }
+        waker.into_iter().chain(blocked).for_each(Waker::wake);
     }
     Ok(())
 }

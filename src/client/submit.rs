@@ -14,7 +14,7 @@ use futures_lite::{FutureExt, future};
 use ringdove_io::rt;
 use ringdove_protocol::ring::{Epoch, Token};
 use ringdove_protocol::wire::{
-    FailureCode, Frame, Message, Outcome, Request, Response, SideEffect,
+    FailureCode, FailureReason, Frame, Message, Outcome, Request, Response, SideEffect,
 };
 
 use super::Client;
@@ -264,6 +264,9 @@ impl<E: From<RequestError>> Client<E> {
             match connection.send(frame, deadlines).await {
                 Ok(sent) => return Ok(sent),
                 Err(SendError::Unusable) => {}
+                Err(SendError::Overloaded) => {
+                    return Err(RequestError::Refused(FailureReason::Overloaded));
+                }
                 Err(SendError::Encode(error)) => {
                     return Err(InvalidRequest::Encoding(error).into());
                 }

@@ -216,6 +216,37 @@ fn the_next_request_waits_while_256_are_in_flight() {
 }
 
 #[test]
+fn a_write_that_has_long_waited_behind_large_ones_is_refused_instead_of_sent_late() {
+    const TIMEOUT: Duration = Duration::from_secs(4);
+    let (go, gone) = std::sync::mpsc::channel();
+    let (addr, script) = serving(move |node| {
+        let requests = [node.request(), node.request()];
+        gone.recv_timeout(TEST_TIMEOUT).expect("told to go on");
+        node.reply(&requests[0], put_reply(Outcome::Ok));
+        let next = node.request();
+        assert!(matches!(&next.message, Message::Get(_)), "the late write was sent");
+        node.reply(&next, found(&next));
+    });
+    let client = connect(&[&addr]).expect("connected");
+    block_on(async {
+        let large = || client.put(&key("ann"), vec![0; VALUE_BYTES_MAX]).blind().into_message();
+        let first = client.start(large()).await.expect("sent");
+        let _second = client.start(large()).await.expect("sent");
+        let small = client.put(&key("ann"), "late").blind().timeout(TIMEOUT).into_message();
+        let mut late = pin!(client.start(small));
+        assert!(future::poll_once(late.as_mut()).await.is_none(), "there is no room");
+        rt::sleep(TIMEOUT / 3).await;
+        go.send(()).expect("the script waits");
+        first.await.expect("answered");
+        let refusal = late.await.expect_err("it is not sent").to_string();
+        assert!(refusal.contains("overloaded"), "{refusal}");
+        let read = client.submit(client.get(&key("ann")).into_message()).await;
+        assert_eq!(shown(read.expect("answered")), "ann");
+    });
+    script.join().expect("the script ran");
+}
+
+#[test]
 fn a_client_without_backpressure_sends_more_than_256() {
     let (addr, script) = serving(|node| {
         let requests: Vec<Frame> = (0..300).map(|_| node.request()).collect();
@@ -424,7 +455,7 @@ fn the_largest_values_go_through_both_ways() {
     });
     let client = connect(&[&addr]).expect("connected");
     block_on(async {
-        // More than the outbox takes at a time, so that requests wait for room in it too.
+        // More than may be in flight, so that requests wait for room too.
         let value = |fill: u8| Bytes::from(vec![fill; VALUE_BYTES_MAX]);
         let mut pending = Vec::new();
         for fill in 0..4 {
