@@ -2,8 +2,9 @@
 
 use std::io::Write;
 use std::sync::Barrier;
+use std::time::Duration;
 
-use ringdove_protocol::wire::{Level, Message};
+use ringdove_protocol::wire::{FailureCode, Level, Message};
 use serde_json::{Value, json};
 
 use super::hostile::{self, Raw};
@@ -106,6 +107,60 @@ fn native_requests_and_replies_wait_for_room() {
             assert!(reply.values[0].1.bytes == value);
         }
     });
+}
+
+#[test]
+fn pipelines_of_medium_values_get_no_room_beyond_their_reservations() {
+    let (cluster, value) = small_node(1);
+    let mut clients = Vec::from_iter((0..100).map(|_| Redis::to(cluster.addrs[0])));
+    std::thread::scope(|scope| {
+        for (number, redis) in clients.iter_mut().enumerate() {
+            let set = encoded(&["SET", &format!("k{number}"), &value[..100_000]]);
+            scope.spawn(move || {
+                redis.send_raw(&set.repeat(8));
+                (0..8).for_each(|_| assert_eq!(redis.reply().text(), "OK"));
+            });
+        }
+    });
+    assert_eq!(disconnected(&cluster), 0);
+}
+
+#[test]
+fn a_native_upload_that_gets_no_room_is_refused_before_it_times_out() {
+    let (cluster, value) = small_node(1);
+    let upload = encoded(&["SET", "slow", &value.repeat(3)]);
+    let (head, rest) = upload.split_at(MIB / 8);
+    let mut holder = Redis::to(cluster.addrs[0]);
+    holder.send_raw(head);
+    eventually("the whole length is reserved", || match used(&cluster) {
+        bytes if bytes >= 3 * MIB => Ok(()),
+        bytes => Err(format!("{bytes} bytes are in use")),
+    });
+    let put = cluster.client(0).put(&key("refused"), value.clone()).into_message();
+    let frames = [
+        hostile::encoded(1, put.clone()),
+        hostile::encoded(2, put),
+        hostile::get_frame_at(3, "refused", Level::Quorum),
+    ];
+    let mut raw = Raw::connect(cluster.addrs[0]);
+    let mut sending = raw.stream.try_clone().unwrap();
+    let replies = std::thread::scope(|scope| {
+        scope.spawn(move || sending.write_all(&frames.concat()).unwrap());
+        let reading = scope.spawn(|| [(); 3].map(|()| raw.frame().unwrap().message));
+        // The holder makes progress, so it keeps its room.
+        for part in rest.chunks(8 << 10).take_while(|_| !reading.is_finished()) {
+            holder.send_raw(part);
+            std::thread::sleep(Duration::from_millis(200));
+        }
+        reading.join().unwrap()
+    });
+    let [Message::Failure(first), Message::Failure(second), Message::GetReply(read)] = replies
+    else {
+        panic!("{replies:?}")
+    };
+    assert_eq!([first.code, second.code], [FailureCode::Overloaded; 2]);
+    assert!(read.values.is_empty());
+    assert_eq!(disconnected(&cluster), 0);
 }
 
 #[test]

@@ -14,6 +14,8 @@ const NOT_ALLOWED: [&str; 7] =
     ["RD.WATCH", "AUTH", "HELLO", "SUBSCRIBE", "PSUBSCRIBE", "UNSUBSCRIBE", "PUNSUBSCRIBE"];
 /// What an argument counts toward the size of a transaction, besides its bytes.
 const ARGUMENT_OVERHEAD: usize = 64;
+/// The memory of a command's plan. `EXEC` makes all plans at once.
+const PLAN_BYTES: usize = 640;
 
 /// The commands since `MULTI`.
 #[derive(Debug, Default)]
@@ -35,9 +37,9 @@ impl Transaction {
         !is_among(&NOT_QUEUED, name)
     }
 
-    /// The size of the queued commands.
+    /// The memory of the queued commands once they run.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.commands.len() * PLAN_BYTES
     }
 
     /// Adds a command, unless it has failed the `check` of its name and arity. Returns its reply.

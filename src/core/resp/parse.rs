@@ -65,6 +65,15 @@ impl Parser {
         (self.found.len(), self.left.unwrap_or(0))
     }
 
+    /// The number of strings of the command that is parsed next from `bytes`, if its header says.
+    #[inline]
+    pub fn announced_arguments(&self, bytes: &[u8]) -> Option<usize> {
+        match self.left {
+            Some(left) => Some(self.found.len() + left),
+            None => plain_length(bytes, b'*').map(|(count, _)| count),
+        }
+    }
+
     /// Parses a command at the start of `bytes`. After [`Parsed::Needs`], call this again with the
     /// same bytes plus more.
     pub fn parse(&mut self, bytes: &[u8]) -> Result<Parsed, ProtocolError> {

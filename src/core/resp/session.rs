@@ -23,8 +23,8 @@ use super::channels::subscriptions::push;
 use super::channels::{Broker, SubscriptionChanges};
 use super::chunks::Chunks;
 use super::commands::{
-    COMMANDS, Footprint, begin, begin_all, can_share_request, check, index_of, load_early,
-    supersedes,
+    COMMANDS, Footprint, PAGE_KEYS, begin, begin_all, can_share_request, check, index_of,
+    load_early, supersedes,
 };
 use super::discovery::Topology;
 use super::locks::Locks;
@@ -52,6 +52,8 @@ const EXPECTED_BYTES_MAX: usize = 64 << 20;
 const ANSWER_BYTES_MIN: usize = 1 << 20;
 /// The capacity for commands that an idle session keeps allocated.
 const COMMANDS_KEPT: usize = 64;
+/// A command weighs as much as one small command for each this many arguments.
+const ARGUMENTS_PER_WEIGHT: usize = 4;
 
 /// One connection's state.
 pub struct Session {
@@ -122,6 +124,8 @@ enum Stage {
 struct Load {
     /// The number of keys that the commands name.
     keys: usize,
+    /// See [`Session::weight_in_flight`].
+    weight: usize,
     /// The size of the commands' arguments.
     argument_bytes: usize,
     /// The number of the commands' reads that are not answered yet.
@@ -136,6 +140,7 @@ impl Load {
     /// Changes one command's part of this sum.
     fn change(&mut self, part: &mut Load, new: Load) {
         self.keys = self.keys - part.keys + new.keys;
+        self.weight = self.weight - part.weight + new.weight;
         self.argument_bytes = self.argument_bytes - part.argument_bytes + new.argument_bytes;
         self.reads = self.reads - part.reads + new.reads;
         self.held = self.held - part.held + new.held;
@@ -365,10 +370,17 @@ impl Session {
         !self.commands.is_empty()
     }
 
-    /// The number of keys that the unfinished commands name.
+    /// How many small commands the unfinished ones amount to. Each counts for its keys or for its
+    /// arguments, but at most for the one page of keys that it runs at a time.
     #[inline]
-    pub fn keys_in_flight(&self) -> usize {
-        self.load.keys
+    pub fn weight_in_flight(&self) -> usize {
+        self.load.weight
+    }
+
+    /// The least weight of a command with this many arguments. It is known before the command is parsed.
+    #[inline]
+    pub fn weight_of(arguments: usize) -> usize {
+        (arguments / ARGUMENTS_PER_WEIGHT).max(1)
     }
 
     /// Records that the client sends no more commands. The connection closes after the last reply.
@@ -455,7 +467,9 @@ impl Session {
             || footprint.deletes && !self.settings.reads_at_coordinator()
             || footprint.renews && !arguments.get(1).is_some_and(renews_here);
         let reads = if reads { named } else { 0 };
-        let load = Load { keys: named, argument_bytes: bytes, reads, held: bytes, running: 0 };
+        let weight = Session::weight_of(arguments.len()).max(named).min(PAGE_KEYS);
+        let load =
+            Load { keys: named, weight, argument_bytes: bytes, reads, held: bytes, running: 0 };
         // Writes of one key run one at a time and each waits for an fsync, so a queued write is
         // replaced by a later one that supersedes it. In a serial bucket they travel together instead,
         // and a history or a subscriber to notifications must have every write.

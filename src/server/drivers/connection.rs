@@ -146,6 +146,8 @@ pub(in crate::server) struct Connection {
     pub(in crate::server) access: Access,
     /// Bytes read and not yet parsed.
     unparsed: Vec<u8>,
+    /// The bytes of a refused frame that have yet to arrive. They are read and dropped.
+    to_skip: usize,
     /// The bytes to write. Those of the first buffer before `sent` have been written. Only long
     /// Redis replies take several buffers.
     out: Chunks,
@@ -223,6 +225,7 @@ impl Connection {
             protocol,
             access,
             unparsed: link.read_ahead,
+            to_skip: 0,
             out: Chunks::default(),
             sent: 0,
             closing: false,
@@ -356,7 +359,24 @@ impl Connection {
         frame_len(&self.unparsed).ok().flatten().unwrap_or(0)
     }
 
-    /// Whether those bytes begin with a whole frame.
+    /// The header of that frame, if it is valid.
+    pub(super) fn announced_header(&self) -> Option<wire::Header> {
+        wire::peek(&self.unparsed).ok().flatten()
+    }
+
+    /// Drops that frame, which must be incomplete, and the rest of it when that arrives.
+    pub(super) fn skip_frame(&mut self) {
+        self.to_skip = self.announced_frame_len() - self.unparsed.len();
+        self.unparsed.clear();
+    }
+
+    /// Whether the next bytes belong to a frame that was dropped.
+    #[inline]
+    pub(super) fn is_skipping(&self) -> bool {
+        self.to_skip > 0
+    }
+
+    /// Whether the unparsed bytes begin with a whole frame.
     pub(super) fn has_whole_frame(&self) -> bool {
         (1..=self.unparsed.len()).contains(&self.announced_frame_len())
     }
@@ -391,6 +411,18 @@ impl Connection {
     /// such limit, because their commands wait their turn.
     pub(in crate::server) fn is_at_request_limit(&self) -> bool {
         matches!(&self.role, Role::Client(in_flight) if in_flight.is_at_limit())
+    }
+
+    /// Forgets that a native client's uploads have had to wait, if all of them have been read. Call
+    /// it when the socket is empty.
+    #[inline]
+    pub(super) fn end_backlog(&mut self) {
+        if let Some(room) = self.room.as_mut().filter(|it| it.backlog.is_some())
+            && self.to_skip == 0
+            && self.unparsed.is_empty()
+        {
+            room.backlog = None;
+        }
     }
 
     /// Whether a native client has a request with this ID in flight.
@@ -512,7 +544,8 @@ impl Connection {
             return self.fill_large(whole, counters);
         }
         let kept = self.unparsed.len();
-        let end = buffer.len().min(kept + self.read_bytes());
+        let most = if self.to_skip > 0 { self.to_skip } else { kept + self.read_bytes() };
+        let end = buffer.len().min(most);
         let buffer = &mut buffer[..end];
         buffer[..kept].copy_from_slice(&self.unparsed);
         self.unparsed.clear();
@@ -526,7 +559,9 @@ impl Connection {
             Ok(Received { len, more }) => {
                 counters.bytes_in.add(len as u64);
                 self.transferred += len as u64;
-                Ok(Filled::Bytes { len: kept + len, more })
+                let skipped = len.min(self.to_skip);
+                self.to_skip -= skipped;
+                Ok(Filled::Bytes { len: kept + len - skipped, more })
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 Ok(Filled::Kept { len: kept, ended: false })

@@ -35,7 +35,9 @@ impl Driver {
             it.has_outgrown(buffers.limit())
                 || buffers.is_overrun() && it.held() > SMALL_CLIENT_BYTES / 4 && !has_overdraft
         };
-        let holders = self.sockets.connections.iter().filter(|(_, it)| is_too_much(it));
+        // Lanes share large frames as subscribers share messages, but they have limits of their own.
+        let clients = self.sockets.connections.iter().filter(|(_, it)| it.room.is_some());
+        let holders = clients.filter(|(_, it)| is_too_much(it));
         let (at, connection) = holders.max_by_key(|(_, it)| (it.is_unresponsive, it.held()))?;
         let peer = connection.socket.peer_addr();
         let peer = peer

@@ -29,6 +29,9 @@ impl Driver {
             let Some(connection) = self.sockets.connections.get_mut(at) else { break };
             if connection.paused(pressure) {
                 connection.stalled = true;
+                if pressure.low_memory && !is_lane {
+                    self.note_upload_backlog(at);
+                }
                 break;
             }
             // During an overload one read is enough: requests that will only be shed must not delay
@@ -43,6 +46,9 @@ impl Driver {
                 Ok(Filled::Bytes { len, more }) => {
                     self.handle_frames(at, &buffer[..len], &mut turn);
                     self.flush_send_buffer();
+                    if !more && let Some(connection) = self.sockets.connections.get_mut(at) {
+                        connection.end_backlog();
+                    }
                     if !more && !until_empty || turn.was_over() {
                         break;
                     }
@@ -68,6 +74,7 @@ impl Driver {
                         self.handle_frames(at, &buffer[..len], &mut turn);
                         self.flush_send_buffer();
                     } else {
+                        connection.end_backlog();
                         self.retry_if_without_room(at);
                     }
                     break;

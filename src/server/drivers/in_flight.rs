@@ -18,7 +18,7 @@ use crate::server::queues::inbox::Permit;
 const MAX_CLIENT_REQUESTS: usize = 256;
 /// The most bytes of one client's requests in flight, or of its unsent replies. At this limit the
 /// node stops reading from it.
-const MAX_CLIENT_BYTES: usize = 16 << 20;
+pub(super) const MAX_CLIENT_BYTES: usize = 16 << 20;
 /// The capacity for requests that an idle client keeps when there are many clients.
 const IDLE_CAPACITY: usize = 4;
 

@@ -11,6 +11,10 @@ use ringdove_protocol::wire::{self, HeaderSpec, RequestOutcome};
 use super::connection::Role;
 use super::driver::Driver;
 
+/// A native client that has waited this long for its turn or for room has a backlog, however few
+/// requests it has sent. Its requests would time out if the queue kept growing.
+pub(super) const NATIVE_WAIT_MAX: Duration = Duration::from_secs(1);
+
 impl Driver {
     /// Whether the client that is being read may begin one more request. If not, the request waits.
     #[inline]
@@ -37,6 +41,26 @@ impl Driver {
             self.sockets.has_unread_requests |= frames.nth(in_flight.room()).is_some();
         }
         connection.keep(bytes);
+    }
+
+    /// Refuses the large request that has begun to arrive from a client, and has the rest of it
+    /// skipped. Returns `false` if it is no read or write.
+    pub(super) fn shed_upload(&mut self, at: usize) -> bool {
+        let Some(connection) = self.sockets.connections.get_mut(at) else { return false };
+        let Some(header) = connection.announced_header() else { return false };
+        let spec = HeaderSpec::of(header.kind).filter(|_| !connection.is_in_flight(header.request));
+        let Some(spec) = spec else { return false };
+        self.shard.shed_request(&header, connection.protocol, connection.send_buffer());
+        connection.skip_frame();
+        if let Some(room) = &mut connection.room {
+            room.claim.cancel();
+            room.has_waiting_upload = false;
+        }
+        let timings = self.context.drivers[usize::from(self.context.number)].timings();
+        timings.record_single_writer(spec.label, RequestOutcome::Refused, Duration::ZERO);
+        self.context.counters.client_frames.add_single_writer(1);
+        self.answered(at);
+        true
     }
 
     /// Sheds the reads and writes at the start of a client's bytes, unless there is room for the

@@ -4,15 +4,11 @@
 //! its socket may report no further event. Lanes are always read. Not here: the limits of one connection
 //! (`in_flight.rs`, `redis_client.rs`), and refusing requests (`load_shedding.rs`).
 
-use std::time::Duration;
-
 use super::connection::Role;
 use super::driver::Driver;
+use super::load_shedding::NATIVE_WAIT_MAX;
+use super::overload::Allowance;
 use super::turn::Turn;
-
-/// A native client that has waited this long for its turn has a backlog, however few requests it has
-/// sent. Its requests would time out if the queue kept growing.
-const NATIVE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl Driver {
     /// Begins a round, and reads the connections that earlier rounds have had no time for.
@@ -80,13 +76,15 @@ impl Driver {
             self.sockets.has_unread_requests |=
                 is_native && turn.waited >= NATIVE_WAIT_MAX * self.context.timeout_factor;
             // Only if it can reach its own limit does a backlog of large requests show.
-            self.serve(turn.at, if is_native { usize::MAX } else { turn.commands }, true);
+            let commands = if is_native { usize::MAX } else { turn.commands };
+            self.serve(turn.at, Allowance { commands, is_within_limit: true }, true);
         }
     }
 
-    /// Lets a client begin up to `allowance` commands. If it has more, it joins the queue.
-    fn serve(&mut self, at: usize, allowance: usize, until_empty: bool) {
-        self.turns.allowance = allowance;
+    /// Lets a client begin the commands of its allowance. If it has more, it joins the queue.
+    fn serve(&mut self, at: usize, allowance: Allowance, until_empty: bool) {
+        self.turns.allowance = allowance.commands;
+        self.turns.is_within_limit = allowance.is_within_limit;
         self.turns.was_denied = false;
         self.on_readable(at, until_empty);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
@@ -94,7 +92,7 @@ impl Driver {
         let has_more = was_denied || connection.stalled || connection.read_scheduled;
         let was_refused = self.sockets.overloaded && matches!(connection.role, Role::Client(_));
         self.count_in_flight(at);
-        let begun = allowance - self.turns.allowance;
+        let begun = allowance.commands - self.turns.allowance;
         self.turns.queue.on_served(at, begun, has_more && !was_refused);
         self.turns.was_at_limit |= was_denied && self.turns.queue.is_contended_for(at);
         if was_denied && !was_refused {
@@ -111,7 +109,7 @@ impl Driver {
             Some(Role::Redis(redis)) if redis.in_flight.has_waits() => redis.in_flight.active(),
             // A transaction names no keys, and shows in its requests.
             Some(Role::Redis(redis)) => {
-                redis.session.keys_in_flight().max(redis.in_flight.len() + redis.queued.len())
+                redis.session.weight_in_flight().max(redis.in_flight.len() + redis.queued.len())
             }
             Some(Role::Lane(_)) | None => return,
         };

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use ringdove_core::resp::{
     Arguments, Change, ClientRecord, Login, NodeStats, Observer, Parsed, ProtocolError, Request,
-    Settings,
+    Session, Settings,
 };
 use ringdove_core::shard::event::Origin;
 use ringdove_io::security::TokenError;
@@ -235,9 +235,9 @@ impl Driver {
                 usize::MAX
             };
             let Some((redis, _)) = connection.as_redis() else { return Pause::Busy };
-            // A command that has partly been parsed is finished, so that an upload needs no turns.
-            if self.turns.allowance() == 0
-                && (redis.deferred.is_some() || !redis.input.next_commands().is_empty())
+            // A light command that has partly been parsed is finished, so that an upload needs no turns.
+            let has_next = redis.deferred.is_some() || !redis.input.next_commands().is_empty();
+            if has_next && self.turns.allowance() == 0 || !self.turns.admits(redis.weight_of_next())
             {
                 return Pause::Denied;
             }
@@ -285,7 +285,7 @@ impl Driver {
     }
 
     fn run_command(&mut self, at: usize, arguments: Arguments) {
-        self.turns.spend(1);
+        self.turns.spend(Session::weight_of(arguments.len()));
         self.change_login(at, &arguments);
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
         let Some((redis, out)) = connection.as_redis() else { return };

@@ -107,6 +107,19 @@ impl RedisClient {
             || self.deferred.is_some() && self.session.has_commands()
     }
 
+    /// The least weight of the next command, or 0 while more of it must arrive.
+    #[inline]
+    pub(super) fn weight_of_next(&self) -> usize {
+        let arguments = match &self.deferred {
+            Some((arguments, _)) => Some(arguments.len()),
+            None if self.input.may_be_complete() => {
+                self.input.parser.announced_arguments(self.input.ahead())
+            }
+            None => None,
+        };
+        arguments.map_or(0, Session::weight_of)
+    }
+
     /// Whether a command in flight must learn when the client has gone. The end of a connection
     /// arrives only after all input that was sent before it, so that input must be read.
     pub(in crate::server) fn watches_for_hangup(&self) -> bool {
@@ -212,9 +225,17 @@ impl Input {
             self.needs = 0;
             self.reserved = 0;
         }
-        if self.start == self.bytes.len() {
-            (self.bytes, self.start) = (Vec::new(), 0);
+        // A few remaining bytes must not keep the buffer of a large command alive. Its room has passed
+        // to the command, so the client would get as much again without waiting for it.
+        let rest = self.bytes.len() - self.start;
+        if rest == 0 || rest <= CLIENT_KEEP_BYTES && self.start > CLIENT_KEEP_BYTES {
+            self.drop_parsed();
         }
+    }
+
+    fn drop_parsed(&mut self) {
+        self.bytes = self.ahead().to_vec();
+        self.start = 0;
     }
 
     /// Takes the next command, or says how many bytes it needs.
@@ -233,10 +254,7 @@ impl Input {
                 Parsed::Command(..) if is_in_place => (self.needs, self.reserved) = (0, 0),
                 Parsed::Command(_, len) => self.skip(len),
                 Parsed::Needs(needs) if self.take_from_backlog(needs) => continue,
-                Parsed::Needs(_) if self.start > 0 => {
-                    // A few remaining bytes must not keep the buffer of a large command alive.
-                    (self.bytes, self.start) = (self.ahead().to_vec(), 0);
-                }
+                Parsed::Needs(_) if self.start > 0 => self.drop_parsed(),
                 Parsed::Needs(_) => {}
             }
             return Ok(parsed);
@@ -299,7 +317,7 @@ impl Input {
             return true;
         }
         if self.start > 0 {
-            (self.bytes, self.start) = (self.ahead().to_vec(), 0);
+            self.drop_parsed();
         }
         let (have, len) = (self.bytes.len(), self.bytes.len() + part.len());
         if len > self.bytes.capacity() {

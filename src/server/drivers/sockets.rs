@@ -199,10 +199,10 @@ impl Sockets {
         }
     }
 
-    /// Schedules a read of a connection at `due`, which must not be before that of any earlier
-    /// call.
+    /// Schedules a read of a connection at `due`.
     pub(in crate::server) fn read_at(&mut self, at: usize, due: Duration) {
-        self.postponed.push_back((due, self.connections.id(at)));
+        let place = self.postponed.partition_point(|(other, _)| *other <= due);
+        self.postponed.insert(place, (due, self.connections.id(at)));
     }
 
     /// Closes a connection after [`LINGER_TIMEOUT`], unless the other end closes it first.

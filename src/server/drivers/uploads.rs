@@ -4,13 +4,18 @@
 //! that length before it reads on. From the end of the upload to the reply, the request counts as
 //! one in flight, so the same room also bounds the large writes in flight.
 //!
+//! The timeout of a native request runs while it waits. So once a native client's uploads have waited
+//! for a second, those that it has sent meanwhile are refused, and are skipped without being stored.
+//!
 //! Invariant: a header alone reserves nothing. Not here: the queue for room (`memory`).
 
 use ringdove_core::resp::ProtocolError;
 
-use super::client_room::CLIENT_KEEP_BYTES;
+use super::client_room::{CLIENT_KEEP_BYTES, UploadBacklog};
 use super::connection::{BUFFER_BYTES, Connection, Role};
 use super::driver::Driver;
+use super::in_flight::MAX_CLIENT_BYTES;
+use super::load_shedding::NATIVE_WAIT_MAX;
 use super::room_queue::IfFull;
 
 impl Driver {
@@ -22,6 +27,7 @@ impl Driver {
         let connection = self.sockets.connections.get_mut(at)?;
         let (unparsed, queued) = match &connection.role {
             Role::Lane(_) => return Some(BUFFER_BYTES),
+            Role::Client(_) if connection.is_skipping() => return Some(BUFFER_BYTES),
             Role::Client(_) => (connection.unparsed_len(), 0),
             Role::Redis(redis) => (redis.input.len(), redis.session.transaction_bytes()),
         };
@@ -42,10 +48,36 @@ impl Driver {
         if whole > have.max(connection.reserved_input) {
             let is_idle = connection.in_flight()?.bytes() <= CLIENT_KEEP_BYTES;
             let if_full = if is_idle { IfFull::Queue } else { IfFull::AskLater };
-            self.reserve_input(at, whole, if_full)?;
+            if self.is_upload_late(at) && self.shed_upload(at) {
+                return Some(BUFFER_BYTES);
+            }
+            if self.reserve_input(at, whole, if_full).is_none() {
+                self.note_upload_backlog(at);
+                return None;
+            }
             self.sockets.connections.get_mut(at)?.allocate_large_frame();
         }
         Some(if is_low { whole.max(have).min(BUFFER_BYTES) } else { BUFFER_BYTES })
+    }
+
+    /// Records that a native client's uploads wait for memory, unless they do already.
+    pub(super) fn note_upload_backlog(&mut self, at: usize) {
+        let Some(connection) = self.sockets.connections.get_mut(at) else { return };
+        let Some(room) = connection.room.as_mut().filter(|it| it.backlog.is_none()) else { return };
+        let since = self.now.elapsed;
+        room.backlog = Some(UploadBacklog { since, transferred: connection.transferred });
+        self.sockets.read_at(at, since + NATIVE_WAIT_MAX * self.context.timeout_factor);
+    }
+
+    /// Whether the next frame of a native client may have waited for too long.
+    fn is_upload_late(&mut self, at: usize) -> bool {
+        let Some(connection) = self.sockets.connections.get_mut(at) else { return false };
+        let Some(room) = &mut connection.room else { return false };
+        // A client sends no more than this ahead of its replies, so what follows was sent later.
+        room.backlog
+            .take_if(|it| connection.transferred - it.transferred > MAX_CLIENT_BYTES as u64);
+        let wait_max = NATIVE_WAIT_MAX * self.context.timeout_factor;
+        room.backlog.is_some_and(|it| self.now.elapsed >= it.since + wait_max)
     }
 
     fn command_read_limit(&mut self, at: usize) -> Option<usize> {

@@ -49,3 +49,15 @@ fn a_flood_is_neither_refused_nor_given_a_second_coordinator() {
     assert_eq!(pushed[1], Reply::Number(1));
     assert_eq!(blocked[0].reply().items()[1], Reply::bulk("job"));
 }
+
+#[test]
+fn single_commands_with_many_keys_wait_like_pipelines() {
+    let cluster = Cluster::start_with_few_requests(&[1, 1, 1]);
+    // Each could have 128 requests in flight, which together is more than the node admits.
+    let mut clients = Vec::from_iter((0..100).map(|_| Redis::to(cluster.addrs[0])));
+    for (number, redis) in clients.iter_mut().enumerate() {
+        let pairs = (0..150).flat_map(|key| [format!("{number}-{key}"), "1".to_owned()]);
+        redis.send_raw(&encoded(&Vec::from_iter(["MSET".to_owned()].into_iter().chain(pairs))));
+    }
+    clients.iter_mut().for_each(|redis| assert_eq!(redis.reply().text(), "OK"));
+}

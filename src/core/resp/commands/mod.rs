@@ -51,6 +51,7 @@ mod times;
 mod transaction;
 mod unsupported;
 
+pub use key_pages::PAGE_KEYS;
 pub use memory::stored_bytes;
 pub use rd::named_bucket;
 pub use scripts::{is_script, load_early};

@@ -84,7 +84,8 @@ impl Session {
         self.count(Some(command.index), &Vec::new());
         let number = self.first + self.commands.len() as u64;
         let bytes = command.bytes.len();
-        let load = Load { keys: 1, argument_bytes: bytes, reads: 0, held: bytes, running: 0 };
+        let load =
+            Load { keys: 1, weight: 1, argument_bytes: bytes, reads: 0, held: bytes, running: 0 };
         let began_micros = Some(self.now_micros);
         let stage = Stage::Batched { lock, writes: command.access.writes() };
         let added = self.push(stage, Vec::new(), load);

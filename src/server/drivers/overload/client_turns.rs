@@ -31,6 +31,8 @@ pub(in crate::server::drivers) struct ClientTurns {
     pub(in crate::server::drivers) is_postponed: foldhash::HashSet<usize>,
     /// How many more commands the connection that is being read may begin.
     pub(in crate::server::drivers) allowance: usize,
+    /// Whether that is within the limit, so that its last command may exceed it.
+    pub(in crate::server::drivers) is_within_limit: bool,
     /// Whether that connection has had a command beyond its allowance.
     pub(in crate::server::drivers) was_denied: bool,
     /// Whether a client was denied in this round while the limit was reached.
@@ -49,6 +51,7 @@ impl ClientTurns {
             postponed: VecDeque::new(),
             is_postponed: foldhash::HashSet::default(),
             allowance: 0,
+            is_within_limit: false,
             was_denied: false,
             was_at_limit: false,
         }
@@ -58,6 +61,13 @@ impl ClientTurns {
     #[inline]
     pub(in crate::server::drivers) fn allowance(&self) -> usize {
         self.allowance
+    }
+
+    /// Whether this connection may go on with a command that weighs as much as several small ones.
+    /// What is meant for light clients must not let a thousand heavy commands begin at once.
+    #[inline]
+    pub(in crate::server::drivers) fn admits(&self, weight: usize) -> bool {
+        weight <= self.allowance.max(1) || self.is_within_limit && self.allowance > 0
     }
 
     /// Records that this connection has begun commands.

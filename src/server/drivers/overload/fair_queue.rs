@@ -4,7 +4,7 @@
 //! the queue get turns in the order of their arrival. Three rules protect clients from each other:
 //!
 //! - The first command that a client has in flight is not counted, and need not wait. So a client that
-//!   awaits each reply is always served.
+//!   awaits each reply is always served. A command with many arguments counts as a pipeline of small ones.
 //! - Short pipelines have a small reserve of their own, like the sparse flows of FQ-CoDel (RFC 8290).
 //! - Commands that take several times the target delay are *overdue*: they wait for a node that is slow
 //!   or dead. They no longer count against the limit, but hold back the clients whose own commands have
@@ -61,6 +61,14 @@ impl Client {
 struct Waiter {
     at: usize,
     since: Duration,
+}
+
+/// What a client may begin.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::server::drivers) struct Allowance {
+    pub(in crate::server::drivers) commands: usize,
+    /// Whether the limit has room, so that the last command may have any weight.
+    pub(in crate::server::drivers) is_within_limit: bool,
 }
 
 /// The turn of a client that has waited.
@@ -167,12 +175,13 @@ impl FairQueue {
         }
     }
 
-    /// How many commands a client that is not in the queue may begin now.
-    pub(in crate::server::drivers) fn allowance(&mut self, at: usize) -> usize {
+    /// What a client that is not in the queue may begin now.
+    pub(in crate::server::drivers) fn allowance(&mut self, at: usize) -> Allowance {
         let client = *self.client_mut(at);
         if self.has_room() && self.may_go_on(&client) && !self.has_turn() {
             self.clients[at].next_pool = Pool::Limit;
-            return (self.limit.current() - self.recent(Pool::Limit)).max(SHORT_PIPELINE);
+            let commands = (self.limit.current() - self.recent(Pool::Limit)).max(SHORT_PIPELINE);
+            return Allowance { commands, is_within_limit: true };
         }
         self.limit.on_reached();
         let begun = client.streak.max(client.in_flight);
@@ -181,9 +190,9 @@ impl FairQueue {
             && self.may_go_on(&client)
         {
             self.clients[at].next_pool = Pool::Reserve;
-            return SHORT_PIPELINE - begun;
+            return Allowance { commands: SHORT_PIPELINE - begun, is_within_limit: false };
         }
-        usize::from(begun == 0)
+        Allowance { commands: usize::from(begun == 0), is_within_limit: false }
     }
 
     /// Records that a client has begun commands, and whether it has sent more.

@@ -25,7 +25,7 @@ impl Model {
         };
         model.queue.tick(model.now, Duration::default);
         for at in 0..clients {
-            let commands = model.queue.allowance(at);
+            let commands = model.queue.allowance(at).commands;
             model.begin(at, commands);
         }
         model
@@ -86,9 +86,9 @@ fn a_flood_of_commands_that_are_all_overdue_stays_bounded() {
 fn a_short_pipeline_passes_a_flood_and_a_long_one_waits_for_its_turn() {
     let mut model = Model::flooded_by(1_000);
     model.run(200, 500);
-    assert_eq!(model.queue.allowance(OTHER), SHORT_PIPELINE);
+    assert_eq!(model.queue.allowance(OTHER).commands, SHORT_PIPELINE);
     model.queue.on_served(OTHER, SHORT_PIPELINE, true);
-    assert_eq!(model.queue.allowance(OTHER), 0);
+    assert_eq!(model.queue.allowance(OTHER).commands, 0);
 }
 
 #[test]
@@ -96,7 +96,8 @@ fn a_single_command_passes_whatever_is_in_flight() {
     let mut model = Model::flooded_by(1_000);
     for _ in 0..200 {
         model.run(1, 0);
-        assert!(model.queue.allowance(OTHER) >= 1);
+        let allowance = model.queue.allowance(OTHER);
+        assert!(allowance.commands >= 1 && !allowance.is_within_limit);
     }
 }
 
@@ -111,7 +112,7 @@ fn commands_for_a_dead_node_hold_back_only_the_clients_that_have_sent_them() {
     assert_eq!(model.queue.next_turn(), None);
     model.queue.set_in_flight(OTHER, 0);
     assert_eq!(model.queue.next_turn().map(|turn| turn.at), Some(OTHER));
-    assert_eq!(model.queue.allowance(OTHER), LIMIT_MIN);
+    assert_eq!(model.queue.allowance(OTHER).commands, LIMIT_MIN);
 }
 
 #[test]
@@ -131,5 +132,5 @@ fn closed_connections_leave_nothing_behind() {
     (0..100).for_each(|at| model.queue.remove(at));
     model.run(100, 0);
     assert_eq!((model.queue.len(), model.queue.next_deadline()), (0, None));
-    assert_eq!(model.queue.allowance(0), 256);
+    assert_eq!(model.queue.allowance(0).commands, 256);
 }
