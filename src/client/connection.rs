@@ -35,7 +35,6 @@ use ringdove_protocol::wire::{
 use super::dial::DialedConnection;
 use super::heartbeat::{Heartbeat, Step};
 use super::permits::{Permit, Permits};
-use super::retry_policy::cap_timeout;
 
 /// The limit of requests in flight on one connection. A node serves no more than this per
 /// connection.
@@ -373,7 +372,11 @@ impl Connection {
             if left < 3 * since.elapsed() {
                 return Err(SendError::Overloaded);
             }
-            cap_timeout(&mut frame.message, left / 2);
+            // The node's own report of a timeout must still arrive in time.
+            if let Some(hop) = frame.message.hop_mut() {
+                let waited_ms = u32::try_from(since.elapsed().as_millis()).unwrap_or(u32::MAX);
+                *hop.timeout_ms = hop.timeout_ms.saturating_sub(waited_ms).max(1);
+            }
         }
         state.last_request += 1;
         frame.request = state.last_request;
