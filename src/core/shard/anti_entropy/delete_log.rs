@@ -61,7 +61,7 @@ fn must_trim_now(core: &Core) -> bool {
 fn excess_deletes(core: &Core) -> usize {
     let memory = core.store.delete_log_memory();
     let excess = memory.saturating_sub(core.config.delete_log_bytes_max);
-    (excess * core.store.delete_count() as u64 / memory.max(1)) as usize
+    (excess * core.store.delete_count() / memory.max(1)) as usize
 }
 
 impl AntiEntropy {
