@@ -93,6 +93,7 @@ impl World {
             memory_rollbacks: 0,
             is_retired: false,
             is_avoided: false,
+            slow: Vec::new(),
             late: Vec::new(),
             peers,
         };

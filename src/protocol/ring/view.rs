@@ -47,6 +47,9 @@ pub struct View {
     pub is_retired: bool,
     /// Whether this node does not store writes in time, so that the other members do without it.
     pub is_avoided: bool,
+    /// The members that are steadily slower than the others, which may include this node. They are up,
+    /// but are asked last. Each of them yields the keys for which it is the preferred replica.
+    pub slow: Vec<MemberNumber>,
     /// The members whose lanes have carried no large message for a few seconds. They may be up, but
     /// coordinate only what no other replica can.
     pub late: Vec<MemberNumber>,

@@ -433,6 +433,7 @@ mod tests {
             memory_rollbacks: 0,
             is_retired: false,
             is_avoided: false,
+            slow: Vec::new(),
             late: Vec::new(),
             peers: BTreeMap::new(),
         }

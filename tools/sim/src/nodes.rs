@@ -79,6 +79,7 @@ impl Nodes {
             memory_rollbacks: 0,
             is_retired: false,
             is_avoided: node.is_avoided,
+            slow: Vec::new(),
             late: node.late.clone(),
             peers: peers.collect(),
         }

@@ -78,6 +78,7 @@ impl Nodes {
                 memory_rollbacks: 0,
                 is_retired: false,
                 is_avoided: false,
+                slow: Vec::new(),
                 late: Vec::new(),
                 peers: others.map(|other| (MemberNumber(other), peer)).collect::<BTreeMap<_, _>>(),
             };

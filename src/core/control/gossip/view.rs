@@ -159,6 +159,7 @@ impl Membership {
             memory_rollbacks: self.memory_rollbacks,
             is_retired: false,
             is_avoided: self.is_avoided(self.me),
+            slow: Vec::new(),
             late: self.late_members(),
             peers: peers.collect(),
         }

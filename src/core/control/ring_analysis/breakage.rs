@@ -142,6 +142,7 @@ pub(in crate::control) fn broken_policies(ring: &Ring) -> BTreeSet<BrokenPolicy>
         memory_rollbacks: 0,
         is_retired: false,
         is_avoided: false,
+        slow: Vec::new(),
         late: Vec::new(),
         peers: ring.members.iter().map(|member| (member.number, peer)).collect(),
     };

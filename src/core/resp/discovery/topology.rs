@@ -173,6 +173,7 @@ fn view_of_minority(ring: &Ring, roster: &Roster) -> Option<View> {
         memory_rollbacks: 0,
         is_retired: false,
         is_avoided: false,
+        slow: Vec::new(),
         late: Vec::new(),
         peers,
     })

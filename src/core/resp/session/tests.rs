@@ -42,6 +42,7 @@ fn view(protocol: u16) -> View {
         memory_rollbacks: 0,
         is_retired: false,
         is_avoided: false,
+        slow: Vec::new(),
         late: Vec::new(),
         peers: BTreeMap::new(),
     }

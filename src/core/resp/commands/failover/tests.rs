@@ -333,6 +333,7 @@ fn nothing_is_published_while_members_may_be_of_an_older_release() {
         memory_rollbacks: 0,
         is_retired: false,
         is_avoided: false,
+        slow: Vec::new(),
         late: Vec::new(),
         peers: Default::default(),
     };

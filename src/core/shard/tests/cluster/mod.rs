@@ -343,6 +343,7 @@ impl Cluster {
             memory_rollbacks: self.memory_rollbacks.get(&node).copied().unwrap_or(0),
             is_retired: false,
             is_avoided: false,
+            slow: Vec::new(),
             late: Vec::new(),
             peers: others.map(peer).collect(),
         }
