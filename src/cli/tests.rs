@@ -178,6 +178,25 @@ fn golden_copies_by_zone() {
 }
 
 #[test]
+fn golden_slow_member() {
+    let mut members = [member(0, "UN"), member(1, "UN"), member(2, "DN")];
+    members[1].note = "b is slow because of its disk.".to_owned();
+    let placement = serde_json::json!({
+        "epoch": 1,
+        "copies": {"Total": 3},
+        "zones": [],
+        "zone_changes": [],
+        "latencies": {
+            &members[0].id: {"ms": 1, "cause": "link", "slow": false},
+            &members[1].id: {"ms": 104, "cause": "disk", "slow": true},
+        },
+    });
+    let placement: PlacementInfo = serde_json::from_value(placement).expect("a placement");
+    let text = members_text(&members, Some(&placement), WIDTH, Paint::Plain);
+    golden("members-slow.txt", &(text + &members_json(&members[1..], Some(&placement))));
+}
+
+#[test]
 fn golden_members() {
     let states = ["UN", "UG", "DN", "UJ", "UL"];
     let mut members: Vec<_> = states.iter().enumerate().map(|(at, s)| member(at, s)).collect();

@@ -246,12 +246,12 @@ pub use ringdove_protocol::wire::{
     Ancestry, Answer, BadFeedCursor, BadTransaction, BadVersion, BadWriter, Basis, ChangeOutcome,
     ChangePlan, ChangeSet, ChangedKey, CommandError, Condition, Denial, Description, Explanation,
     Failure, FailureCode, FailureReason, FeedCursor, Finding, Get, GetReply, HintInfo,
-    HistoryError, KeyInfo, KeyPage, KeyVersion, LeaseInfo, Level, LogStats, MemberInfo, Message,
-    OtherFailure, Outcome, PartitionInfo, PastMember, PlacementInfo, PlanInfo, PlanWarning,
-    PlannedLink, PlannedMember, ProposedChange, Put, PutReply, Question, ReplicaInfo, RequiredRole,
-    RevertOutcome, Reverted, RingInfo, RingMember, RingRequest, ShownValue, SiblingInfo,
-    SiblingList, Source, Status, UnmetLevel, ValueInfo, Version, VersionPage, VersionPlace,
-    Welcome, WriteKind, ZoneChange, ZoneInfo,
+    HistoryError, KeyInfo, KeyPage, KeyVersion, LatencyInfo, LeaseInfo, Level, LogStats,
+    MemberInfo, Message, OtherFailure, Outcome, PartitionInfo, PastMember, PlacementInfo, PlanInfo,
+    PlanWarning, PlannedLink, PlannedMember, ProposedChange, Put, PutReply, Question, ReplicaInfo,
+    RequiredRole, RevertOutcome, Reverted, RingInfo, RingMember, RingRequest, ShownValue,
+    SiblingInfo, SiblingList, Source, Status, UnmetLevel, ValueInfo, Version, VersionPage,
+    VersionPlace, Welcome, WriteKind, ZoneChange, ZoneInfo,
 };
 
 use dial::ClientIdentity;

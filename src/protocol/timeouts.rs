@@ -3,7 +3,8 @@
 //! Tests raise it, so that a busy machine or an unoptimised build causes no timeouts, and every error
 //! that a test meets is a fault. It applies to the default timeouts of requests and questions, to
 //! handshakes and probes, to the silence after which a member is passed over, suspected or
-//! reported as stalled, and to the time for which a backlog is tolerated before requests are shed.
+//! reported as stalled, to the least latency of a slow member, and to the time for which a backlog is
+//! tolerated before requests are shed.
 //! It does not apply to a time that a request states, to TTLs and leases, to the
 //! intervals of background work, or to the limits on clients that are idle.
 

@@ -11,6 +11,8 @@ use super::words::{ago, wrapped};
 
 /// The index of the column with the weights.
 const WEIGHT: usize = 4;
+/// The index of the column with the latencies.
+const LATENCY: usize = 6;
 
 /// One row per member, with its two-letter state; the leader is marked.
 pub(crate) fn members_text(
@@ -22,12 +24,17 @@ pub(crate) fn members_text(
     if members.is_empty() {
         return "This node is in no cluster yet. `ringdove status` says why.\n".to_owned();
     }
-    let mut rows = vec![head(&["ST", "NAME", "ADDRESS", "ZONE", "WEIGHT", "SHARE", "HEARD", "ID"])];
+    let mut rows =
+        vec![head(&["ST", "NAME", "ADDRESS", "ZONE", "WEIGHT", "SHARE", "LATENCY", "HEARD", "ID"])];
     let mut sorted: Vec<&MemberInfo> = members.iter().collect();
     sorted.sort_by_key(|member| (&member.name, member.number));
     rows.extend(sorted.iter().map(|member| row(member, placement)));
-    // Weights are shown only if they differ.
-    let mut right = vec![WEIGHT, WEIGHT + 1];
+    // Latencies are shown only while a member is slow, and weights only if they differ.
+    let mut right = vec![WEIGHT, WEIGHT + 1, LATENCY];
+    if !placement.is_some_and(|placement| placement.latencies.values().any(|it| it.slow)) {
+        rows.iter_mut().for_each(|row| drop(row.remove(LATENCY)));
+        right.pop();
+    }
     if members.iter().all(|member| member.weight == members[0].weight) {
         rows.iter_mut().for_each(|row| drop(row.remove(WEIGHT)));
         right.pop();
@@ -64,6 +71,7 @@ fn row(member: &MemberInfo, placement: Option<&PlacementInfo>) -> Vec<String> {
     let zone =
         Vec::from_iter(zones.map(|zone| if zone.is_empty() { "-" } else { zone })).join(" → ");
     let share = member.share_percent.trim_end_matches(['%', ' ']);
+    let latency = placement.and_then(|placement| placement.latencies.get(&member.id));
     let id = member.id.get(..8).unwrap_or(&member.id);
     vec![
         member.state.clone(),
@@ -72,6 +80,7 @@ fn row(member: &MemberInfo, placement: Option<&PlacementInfo>) -> Vec<String> {
         zone,
         member.weight.to_string(),
         format!("{share} %"),
+        latency.map_or_else(|| "-".to_owned(), |it| format!("{} ms", it.ms)),
         heard,
         id.to_owned(),
     ]

@@ -3,7 +3,7 @@
 //! Invariant: in text, a cluster with one number of copies and no unfinished change adds nothing.
 
 use ringdove_protocol::ring::Copies;
-use ringdove_protocol::wire::{MemberInfo, PlacementInfo, ZoneChange, ZoneInfo};
+use ringdove_protocol::wire::{LatencyInfo, MemberInfo, PlacementInfo, ZoneChange, ZoneInfo};
 use serde::Serialize;
 use serde_json::Value;
 
@@ -44,7 +44,8 @@ pub(crate) fn json_with_placement(
     json_line(&Both { answer, placement })
 }
 
-/// The members as JSON. One that is changing its zone has the field `next_zone`.
+/// The members as JSON. One that is changing its zone has the field `next_zone`, and one that reports
+/// its latency the field `latency`.
 pub(crate) fn members_json(members: &[MemberInfo], placement: Option<&PlacementInfo>) -> String {
     #[derive(Serialize)]
     struct Both<'a> {
@@ -52,10 +53,13 @@ pub(crate) fn members_json(members: &[MemberInfo], placement: Option<&PlacementI
         member: &'a MemberInfo,
         #[serde(skip_serializing_if = "Option::is_none")]
         next_zone: Option<&'a str>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        latency: Option<&'a LatencyInfo>,
     }
     let both = members.iter().map(|member| Both {
         member,
         next_zone: placement.and_then(|placement| placement.next_zone(&member.id)),
+        latency: placement.and_then(|placement| placement.latencies.get(&member.id)),
     });
     json_line(&Vec::from_iter(both))
 }

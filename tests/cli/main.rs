@@ -41,6 +41,7 @@ mod salvage;
 mod secret;
 mod seeds;
 mod silent;
+mod slowness;
 mod stable;
 mod stalls;
 mod starting;

@@ -20,7 +20,7 @@ pub(super) fn redis(addr: &str, commands: &[String]) -> Vec<String> {
     BufReader::new(stream).lines().take(commands.len()).map(|line| line.expect("a reply")).collect()
 }
 
-fn readiness(peer: &Peer) -> String {
+pub(super) fn readiness(peer: &Peer) -> String {
     let mut stream = TcpStream::connect(&peer.addr).expect("it listens");
     let request = "GET /health/ready HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
     stream.write_all(request.as_bytes()).expect("sent");

@@ -43,7 +43,8 @@ test('nodes are loaded, slowed, killed, restarted and added, and links are cut',
   await row('e').getByRole('cell', { name: /^[1-9]\d*$/ }).waitFor();
   await row('e').getByRole('cell', { name: /iB.* free/ }).waitFor();
   await press(page, 'Slow down b');
-  await plot('Latency').getByText(/^(\d{3}\sms|[\d.]+\ss) p99/).waitFor();
+  await row('b').getByText('slow', { exact: true }).waitFor();
+  await page.getByText('Check the CPU limit of b').waitFor();
   await press(page, 'Speed up b');
 
   await press(page, 'Kill c');

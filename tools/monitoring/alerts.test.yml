@@ -70,6 +70,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="RingdoveMemberImpaired", member="a3", code="hung-disk"}', value: 1}
 
+  - name: a member that stays slow raises one alert, however many nodes report it
+    interval: 1m
+    input_series:
+      - {series: 'ringdove_member_slow{job="ringdove", instance="a1", member="a3", id="3"}', values: 1x30}
+      - {series: 'ringdove_member_slow{job="ringdove", instance="a2", member="a3", id="3"}', values: 1x30}
+      - {series: 'ringdove_member_slow{job="ringdove", instance="a1", member="a2", id="2"}', values: 0x27 1x3}
+    promql_expr_test:
+      - expr: count by (alertname, member) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RingdoveMemberSlow", member="a3"}', value: 1}
+
   - name: each problem of a node raises one alert
     interval: 1m
     input_series:

@@ -69,6 +69,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.member }} of {{ $labels.job }} runs, but cannot do its work: {{ $labels.code }}. `ringdove doctor` names the remedy."
+      - alert: RingdoveMemberSlow
+        expr: max by (job, cluster, member) (ringdove_member_slow) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.member }} of {{ $labels.job }} is slow, and has yielded its preferred keys. `ringdove doctor` names the cause."
       # The sums over shards are absent during a stall, so the rules that use them are silent.
       - alert: RingdoveShardStalled
         expr: ringdove_shards_stalled > 0

@@ -70,6 +70,15 @@ impl Dialled {
     }
 }
 
+/// What has delayed this node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DelayCause {
+    /// The process did not run for this long. Each pause is reported once, when it has ended.
+    Pause,
+    /// The fsyncs for which writes wait take this long. That is reported each second while it lasts.
+    Fsync,
+}
+
 /// Monotonic time since a fixed moment of this process, as the caller supplies it.
 pub type Now = Duration;
 
@@ -97,6 +106,8 @@ pub enum Event {
     Stalled(StallCause),
     /// An operation of this node's disk was slow a short while ago. Repeated at each tick of the watchdog.
     DiskWasSlow,
+    /// This node was delayed. Less than [`NEGLIGIBLE_DELAY`](super::NEGLIGIBLE_DELAY) need not be reported.
+    Delayed(DelayCause, Duration),
     /// This node's control connection delivered a message from another node.
     Told(NodeId, Box<ControlMessage>),
     /// This shard has finished a step of a partition's change. The node has finished it once all

@@ -88,8 +88,9 @@ use local_node::notice;
 use recovery::succession::Succession;
 use reports::clocks;
 
-pub use event::{Ask, Dialled, Effect, Event, Now, Outcome, Route, Secrecy};
+pub use event::{Ask, DelayCause, Dialled, Effect, Event, Now, Outcome, Route, Secrecy};
 pub use gossip::Ignored;
+pub use gossip::slowness::{NEGLIGIBLE_DELAY, SLOW_LATENCY_MIN};
 pub use gossip::watchdog::{Activity, Watchdog};
 pub use leader::planning::Draft;
 pub use local_node::notice::{CLIENTS_REFUSED, Notice, Severity};
@@ -209,6 +210,11 @@ impl Control {
             Event::DiskWasSlow => {
                 if let Phase::Member(members) = &mut self.core.phase {
                     members.on_slow_disk(self.core.me.now, &mut self.core.effects);
+                }
+            }
+            Event::Delayed(cause, delay) => {
+                if let Phase::Member(members) = &mut self.core.phase {
+                    members.on_delay(self.core.me.now, cause, delay);
                 }
             }
             Event::Reported(shard, report) => {

@@ -30,6 +30,8 @@ pub struct RosterEntry {
     /// Whether the member takes all writes: it is not stalled, has room on its disks and for new keys, and does
     /// not lack a quorum that this node has.
     pub takes_writes: bool,
+    /// Whether the member is steadily slower than the others.
+    pub is_slow: bool,
     /// Whether the member is known to answer the Redis protocol with its Sentinel and Cluster
     /// commands.
     pub serves_redis: bool,

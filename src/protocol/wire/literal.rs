@@ -85,7 +85,9 @@ literals! {
         copy_rate: Option<u64>,
         progress: Option<super::ProgressInfo>,
         node_memory: Option<super::MemoryInfo>,
+        latencies: std::collections::BTreeMap<String, super::LatencyInfo>,
     }
+    LatencyInfo { ms: u32, cause: String, slow: bool }
     MemoryInfo {
         available: Option<u64>,
         resident: u64,

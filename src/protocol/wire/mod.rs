@@ -41,6 +41,7 @@ pub use admin::change_set::ChangeSet;
 pub use admin::cluster::{ClusterAnswer, ClusterRequest, KeyCacheInfo, PolicyList};
 pub use admin::explanation::*;
 pub use admin::health::ClusterHealth;
+pub use admin::latency::LatencyInfo;
 pub use admin::memory::{MemoryInfo, MemoryUse};
 pub use admin::placement::{ChangePlan, PlacementInfo, PlanWarning, ZoneChange, ZoneInfo};
 pub use admin::plan::*;

@@ -429,6 +429,7 @@ impl ControlLoop {
                 self.step(Event::LaneChecked(member, serial))
             }
             ControlEvent::DiskWasSlow => self.step(Event::DiskWasSlow),
+            ControlEvent::Delayed(cause, delay) => self.step(Event::Delayed(cause, delay)),
             ControlEvent::Stalled(cause) => self.step(Event::Stalled(cause)),
             ControlEvent::ControlLinkOpened { from, protocol, stream } => {
                 self.control_links.opened(&self.context, from, protocol, stream);

@@ -5,6 +5,7 @@
 //! - `note_salvage` replaces damaged metadata files, and `salvaged` records what a salvage lost.
 //! - `backup`, `describe`, `revoked` and `standalone` read a directory without starting a node.
 //! - `syncer`, `segment_worker` and `pool` are the disk threads of each shard.
+//! - `watchdog` observes the node's threads, and `disk_probe` its disk.
 //! - `growth` forecasts when the disk will be full.
 //! - `journal_file` keeps the feed's journals over a graceful restart.
 
@@ -12,6 +13,7 @@ pub(super) mod backup;
 pub(super) mod config;
 pub(super) mod data_directory;
 pub(super) mod describe;
+mod disk_probe;
 pub(super) mod growth;
 pub(super) mod journal_file;
 mod new_directory;

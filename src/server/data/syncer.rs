@@ -186,7 +186,9 @@ fn work(
             // A failed fsync is never retried, because the state of the file is unknown after it.
             return done(Err(error.to_string()));
         }
+        let each = last.elapsed().checked_div(job.handles.len() as u32);
         done(Ok(job.upto));
+        each.into_iter().for_each(|took| observers.progress.record_fsync(took));
         let mut state = queue.lock();
         state.mean_time = (state.mean_time * 7 + last.elapsed()) / 8;
     }

@@ -12,8 +12,9 @@ use ringdove_core::storage::{free_bytes, key_file_bytes};
 use ringdove_io::rt;
 use ringdove_protocol::wire::gossip::DiskState;
 use ringdove_protocol::wire::{
-    Answer, ClusterHealth, Finding, HintStats, LogStats, MemberInfo, MemoryInfo, MetricLabel,
-    Question, RecoveryState, RequestOutcome, Response, Status,
+    Answer, ClusterAnswer, ClusterHealth, ClusterRequest, Finding, HintStats, LatencyInfo,
+    LogStats, MemberInfo, MemoryInfo, MetricLabel, Question, RecoveryState, RequestOutcome,
+    Response, Status,
 };
 
 use super::health::shard_gauges;
@@ -29,6 +30,7 @@ use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::timings::{BUCKET_BOUNDS, Sums, Timings};
 use crate::server::queues::inbox::{Mailbox, Permit, ShardStats};
 use crate::server::queues::local_client::LocalClient;
+use crate::server::requests::validation::ControlRequest;
 use crate::server::state::context::NodeContext;
 
 /// A shard that takes longer to answer counts as stalled. This is less than the probes allow, so
@@ -56,7 +58,8 @@ pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Proble
         let findings = ask_findings(context, &reports).await;
         (reports, findings)
     };
-    let (((reports, findings), disk), (status, all)) =
+    let control = zip(control, ask_latencies(context));
+    let (((reports, findings), disk), ((status, all), measured)) =
         zip(zip(shards_and_findings, measure_disk(context)), control).await;
     shards(&mut page, &reports);
     // The counts that a stalled shard published last may be arbitrarily old.
@@ -72,6 +75,7 @@ pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Proble
     if let Some(Answer::Members(all)) = all {
         members(&mut page, &all);
         clocks(&mut page, context, &all);
+        latencies(&mut page, &all, &measured);
     }
     if let Some(findings) = findings {
         all_findings(&mut page, &findings);
@@ -97,6 +101,16 @@ async fn ask_control(context: &NodeContext, question: Question) -> Option<Answer
     {
         Ok(Ok(Response::Answer(answer))) => Some(answer),
         _ => None,
+    }
+}
+
+/// The members' latencies by their node IDs; none unless the control thread answers in time.
+async fn ask_latencies(context: &NodeContext) -> BTreeMap<String, LatencyInfo> {
+    let asked =
+        LocalClient::ask_control(context, ControlRequest::Cluster(ClusterRequest::Placement));
+    match rt::timeout(SCRAPE_TIMEOUT * context.timeout_factor, asked).await {
+        Ok(Ok(Response::ClusterAnswer(ClusterAnswer::Placement(Some(it))))) => it.latencies,
+        _ => BTreeMap::new(),
     }
 }
 
@@ -409,6 +423,20 @@ fn members(page: &mut Page, members: &[MemberInfo]) {
         .collect();
     let samples: Vec<_> = heard.iter().map(|(labels, value)| (&labels[..], *value)).collect();
     page.gauge("ringdove_member_heard_seconds", "Seconds since a member was heard.", &samples);
+}
+
+/// The latency that each member reports, and whether it is slow.
+fn latencies(page: &mut Page, members: &[MemberInfo], latencies: &BTreeMap<String, LatencyInfo>) {
+    let reported = Vec::from_iter(members.iter().filter_map(|member| {
+        let labels = [("member", member.name.as_str()), ("id", member.id.as_str())];
+        Some((labels, latencies.get(&member.id)?))
+    }));
+    let seconds = reported.iter().map(|(labels, it)| (&labels[..], f64::from(it.ms) / 1000.0));
+    let help = "The longest delay that a member has measured on itself: pauses, disk or link.";
+    page.gauge("ringdove_member_latency_seconds", help, &Vec::from_iter(seconds));
+    let slow = reported.iter().map(|(labels, it)| (&labels[..], u32::from(it.slow)));
+    let help = "1 if a member is slow, and so yields its preferred keys, else 0.";
+    page.gauge("ringdove_member_slow", help, &Vec::from_iter(slow));
 }
 
 /// How many findings have each code and grade.

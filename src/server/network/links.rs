@@ -73,7 +73,8 @@ impl Links {
     }
 
     /// Makes a node slow, or fast again with `None`. Its shards wait this long before each round of
-    /// work. Its heartbeats are not delayed, so the other members still consider it up.
+    /// work, and its watchdog takes that for pauses. Its heartbeats are not delayed, so the other
+    /// members still consider it up.
     pub fn set_delay(&self, node: SocketAddr, delay: Option<Duration>) {
         let mut delays = self.0.delays.write().unwrap_or_else(PoisonError::into_inner);
         match delay {

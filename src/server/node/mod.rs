@@ -41,7 +41,7 @@ use super::data::growth::LogGrowth;
 use super::data::note_salvage::salvage_notes;
 use super::data::options::NodeOptions;
 use super::data::syncer::SyncMode;
-use super::data::watchdog::{self, Progress, WatchdogHandle, Watched};
+use super::data::watchdog::{self, Progress, Report, WatchdogHandle, Watched};
 use super::listener::{accept, vanished};
 use super::memory::NodeMemory;
 use super::metrics::counters::{Counters, Metrics};
@@ -236,19 +236,24 @@ impl Node {
         let counters = prepared.iter().map(|one| Arc::clone(&one.counters)).collect();
         let positions: Vec<_> = prepared.iter().map(|one| Arc::clone(&one.position)).collect();
         let (failing, failed) = async_channel::unbounded();
+        let mailboxes = context.drivers.clone();
+        let links = config.links.clone();
         let watched = Watched {
             progress: &context.progress,
             data: &config.data,
-            positions: &positions,
+            written_bytes: Box::new(move || {
+                let logs = mailboxes.iter().map(|it| it.stats().log);
+                logs.map(|log| log.written + log.moved).sum()
+            }),
+            simulated_pause: Box::new(move || links.delay(advertise).unwrap_or_default()),
             writes_wait_for_fsync: config.sync == SyncMode::Always,
             timeout_factor: options.timeout_factor,
         };
         let mailbox = context.control.clone();
-        let watchdog = watchdog::start(watched, move |stall, was_disk_slow| {
-            if was_disk_slow {
-                mailbox.disk_was_slow();
-            }
-            stall.into_iter().for_each(|cause| mailbox.stalled(cause));
+        let watchdog = watchdog::start(watched, move |report| match report {
+            Report::Stalled(cause) => mailbox.stalled(cause),
+            Report::DiskWasSlow => mailbox.disk_was_slow(),
+            Report::Delayed(cause, delay) => mailbox.delayed(cause, delay),
         })?;
         let default_timeout = options.default_timeout;
         let start = DriverStart {

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
+use ringdove_core::control::DelayCause;
 use ringdove_core::shard::event::Origin;
 use ringdove_io::security::Stream;
 use ringdove_protocol::causality::Actor;
@@ -68,6 +70,7 @@ pub(in crate::server) enum ControlEvent {
     Stalled(StallCause),
     /// An operation of this node's disk was slow a short while ago.
     DiskWasSlow,
+    Delayed(DelayCause, Duration),
     ControlLinkOpened {
         from: NodeId,
         protocol: u16,
@@ -145,6 +148,11 @@ impl ControlMailbox {
     /// Reports that an operation of this node's disk was slow a short while ago.
     pub(in crate::server) fn disk_was_slow(&self) {
         self.send_event(ControlEvent::DiskWasSlow);
+    }
+
+    /// Reports a pause of this node, or how long its fsyncs take.
+    pub(in crate::server) fn delayed(&self, cause: DelayCause, delay: Duration) {
+        self.send_event(ControlEvent::Delayed(cause, delay));
     }
 
     /// Reports that this node does not store writes in time.

@@ -22,8 +22,8 @@ use ringdove_protocol::wire::datagram::{
 };
 use ringdove_protocol::wire::gossip::{
     BUCKETS, BucketHashes, Claim, ContactInfo, Digest, Digests, DiskState, FactVersion, Gossip,
-    GossipHeader, Heartbeat, IndirectProbe, MAX_ACCUSERS, MAX_NOTICE_CODE, MAX_NOTICES,
-    MemberDetails, MemberState, News, Protocols, Pull, heartbeat_bytes, take_fitting,
+    GossipHeader, Heartbeat, IndirectProbe, Latency, LatencyCause, MAX_ACCUSERS, MAX_NOTICE_CODE,
+    MAX_NOTICES, MemberDetails, MemberState, News, Protocols, Pull, heartbeat_bytes, take_fitting,
 };
 
 use super::net::{Net, addr, seconds};
@@ -81,6 +81,7 @@ fn beat() -> Heartbeat {
         keys_full: false,
         stall: None,
         disk_was_slow: false,
+        latency: None,
         expiry_backlog_s: 0,
         cut_off_from: None,
         space: None,
@@ -175,6 +176,13 @@ fn samples() -> Vec<(&'static str, Datagram)> {
                 protocols: Protocols { speaks: 7, offers: 7, committed: 0, asks: 7 },
                 time_ms: 1_700_000_000_000,
                 notices: vec![(0, "log-salvaged".to_owned())],
+                ..beat()
+            }),
+        ),
+        (
+            "probe-slow",
+            Datagram::Probe(Heartbeat {
+                latency: Some(Latency::from((200, LatencyCause::Pauses, true))),
                 ..beat()
             }),
         ),
@@ -377,6 +385,7 @@ fn the_largest_datagrams_fit() {
         stall: Some(ringdove_protocol::wire::gossip::StallCause::Shard),
         space: Some(ringdove_protocol::wire::gossip::DiskSpace { used_kib: big, room_kib: big }),
         disk_was_slow: true,
+        latency: Some(Latency::from((u16::MAX, LatencyCause::Link, true))),
         expiry_backlog_s: u32::MAX,
         cut_off_from: Some(of),
         correction_ms: i64::MIN,

@@ -481,7 +481,7 @@ proptest! {
             })
             .collect();
         let errand = IndirectProbe { head, seq, target, answered: seq.is_multiple_of(2), news: news.clone() };
-        let beat = Heartbeat { head, seq, log: vec![seq; 3], rolled_back: false, secret: 0, plain: false, older_secrets: false, redis_off: false, keys_full: false, stall: None, disk_was_slow: false, expiry_backlog_s: 0, cut_off_from: None, space: None, correction_ms: 0, clock_unchecked: false, time_guessed: false, latest_probe: None, protocols: Protocols::from([seq as u16 | 7; 4]), time_ms: seq, notices: vec![(seq as u8, "a".to_owned())], news: news.clone() };
+        let beat = Heartbeat { head, seq, log: vec![seq; 3], rolled_back: false, secret: 0, plain: false, older_secrets: false, redis_off: false, keys_full: false, stall: None, disk_was_slow: false, latency: None, expiry_backlog_s: 0, cut_off_from: None, space: None, correction_ms: 0, clock_unchecked: false, time_guessed: false, latest_probe: None, protocols: Protocols::from([seq as u16 | 7; 4]), time_ms: seq, notices: vec![(seq as u8, "a".to_owned())], news: news.clone() };
         let buckets = vec![seq as u32; BUCKETS];
         let datagram = match kind {
             0 => Datagram::Probe(beat),

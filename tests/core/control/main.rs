@@ -66,6 +66,7 @@ mod reports;
 mod restored;
 mod salvaged;
 mod seeds;
+mod slowness;
 mod stalls;
 mod traps;
 mod upgrades;

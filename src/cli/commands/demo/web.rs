@@ -29,7 +29,8 @@ const ZONES: [&str; 2] = ["east", "west"];
 const STORY_BUCKET: &str = "carts";
 /// For how long that bucket keeps its history.
 const STORY_HISTORY_MS: u64 = 24 * 3_600_000;
-/// By how much a slow node delays each round of its shard.
+/// By how much a slow node delays each round of its shard. The timeout factor multiplies it, as it does
+/// the least latency of a slow member.
 const SLOWDOWN: Duration = Duration::from_millis(100);
 
 /// What the page can do to the demo.
@@ -174,7 +175,8 @@ impl WebDemo {
             Action::Kill { node } => nodes.kill(nodes.find(&node)?)?,
             Action::Restart { node } => nodes.restart(nodes.find(&node)?)?,
             Action::Slow { node, on } => {
-                nodes.links().set_delay(nodes.addr(nodes.find(&node)?), on.then_some(SLOWDOWN));
+                let delay = on.then_some(SLOWDOWN * nodes.timeout_factor);
+                nodes.links().set_delay(nodes.addr(nodes.find(&node)?), delay);
             }
             Action::Add { zone } => {
                 if !ZONES.contains(&zone.as_str()) {

@@ -122,6 +122,7 @@ impl Core {
             incarnation: 0,
             stall: None,
             disk_was_slow: false,
+            latency: None,
             expiry_backlog_s: 0,
             cut_off_from: None,
             space: self.disk_space,

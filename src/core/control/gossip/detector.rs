@@ -254,6 +254,7 @@ impl Membership {
         self.expire_probes(now, effects);
         self.expire_disputes(now);
         self.watch_stalls(now, effects);
+        self.watch_slowness(now, effects);
         let due =
             self.detector.inquiries.iter().filter(|(_, inquiry)| inquiry.next_deadline() <= now);
         for (of, over) in Vec::from_iter(due.map(|(of, inquiry)| (*of, inquiry.is_late(now)))) {
@@ -439,8 +440,7 @@ impl Membership {
             }
             return Err(Ignored::Stale);
         }
-        self.changed |= known.stall != beat.stall || known.disk_was_slow != beat.disk_was_slow;
-        known.on_heartbeat(beat, now);
+        self.changed |= known.on_heartbeat(beat, now);
         self.asked_to_commit = self.asked_to_commit.max(beat.protocols.asks);
         // The probe shows that its sender runs, even if this node's probes do not reach it.
         self.note_sign_of_life(from);
@@ -473,8 +473,7 @@ impl Membership {
         let (took, timed) = (now.saturating_sub(open.at), open.timed);
         self.detector.pending.remove(&beat.seq);
         let Some(known) = self.others.get_mut(&from) else { return Err(Ignored::Stranger) };
-        self.changed |= known.stall != beat.stall || known.disk_was_slow != beat.disk_was_slow;
-        known.on_heartbeat(beat, now);
+        self.changed |= known.on_heartbeat(beat, now);
         // After a pause of this node, the round trip would include the pause.
         if timed {
             known.round_trip.sample(took);
@@ -497,6 +496,9 @@ impl Membership {
         }
         self.changed |= known.unreachable || known.doubted;
         known.clear_doubts();
+        if timed {
+            self.on_round_trip(now, from, took);
+        }
         // The flag `rolled_back` is believed only in an ack. A member's own probe may have been
         // meant for an earlier process of this node.
         self.changed |= beat.rolled_back && !self.rolled_back;

@@ -17,7 +17,7 @@ use ringdove_protocol::ring::{Epoch, MemberNumber, NodeId};
 use ringdove_protocol::wire::datagram::Datagram;
 use ringdove_protocol::wire::gossip::{
     BODY_BYTES, Claim, ContactInfo, Digest, DiskSpace, DiskState, FactVersion, Gossip,
-    GossipHeader, Heartbeat, IndirectProbe, LatestProbe, MemberDetails, MemberState, News,
+    GossipHeader, Heartbeat, IndirectProbe, Latency, LatestProbe, MemberDetails, MemberState, News,
     NoticeCode, Protocols, StallCause, heartbeat_bytes,
 };
 
@@ -46,6 +46,8 @@ pub(in crate::control) struct LocalMember {
     pub stall: Option<StallCause>,
     /// Whether an operation of this node's disk was slow a short while ago.
     pub disk_was_slow: bool,
+    /// This node's latency and whether it is slow, once it has measured that.
+    pub latency: Option<Latency>,
     /// How many seconds ago the keys expired that this node is removing; 0 unless that is long.
     pub expiry_backlog_s: u32,
     /// A member that runs, but to which this node cannot send data.
@@ -215,6 +217,7 @@ impl Membership {
             keys_full: self.keys_full_until.is_some(),
             stall: self.local.stall,
             disk_was_slow: self.local.disk_was_slow,
+            latency: self.local.latency,
             expiry_backlog_s: self.local.expiry_backlog_s,
             cut_off_from: self.local.cut_off_from,
             space: self.local.space,

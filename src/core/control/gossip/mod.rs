@@ -12,6 +12,7 @@
 //! | `lane_checks` | finds data lanes that are open but carry nothing |
 //! | `stalls` | avoids members that answer, but do not store writes in time |
 //! | `watchdog` | decides whether this node itself has stalled |
+//! | `slowness` | decides whether this node is steadily slower than the others |
 //! | `rumours` | the queue of updates that must still be gossiped |
 //! | `fingerprints` | hashes of the membership state |
 //! | `reconcile` | anti-entropy of the membership state between two members |
@@ -42,6 +43,7 @@ mod reconcile;
 mod remote_member;
 mod rumours;
 mod sighting;
+pub(super) mod slowness;
 mod stalls;
 #[cfg(test)]
 mod tests;
@@ -71,6 +73,7 @@ pub(super) use local_member::{ChangingDetails, LocalMember};
 use reconcile::Reconciliation;
 pub(super) use remote_member::RemoteMember;
 use rumours::Rumours;
+use slowness::Slowness;
 use view::PublishedView;
 pub(super) use view::two_rings;
 
@@ -138,6 +141,7 @@ pub(super) struct Membership {
     lane_checks: LaneChecks,
     /// The stalled members that requests do without, which may include this node.
     avoided: BTreeSet<MemberNumber>,
+    slowness: Slowness,
     detector: Detector,
     /// Members that count as up in spite of their claims, each until some time.
     disputes: BTreeMap<MemberNumber, Now>,
@@ -196,6 +200,7 @@ impl Membership {
             timeout_factor: TimeoutFactor::ONE,
             lane_checks: LaneChecks::default(),
             avoided: BTreeSet::new(),
+            slowness: Slowness::new(now),
             detector: Detector::new(now),
             disputes: BTreeMap::new(),
             rumours: Rumours::default(),

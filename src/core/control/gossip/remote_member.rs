@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use ringdove_protocol::ring::{Epoch, Member, MemberNumber, NodeId};
 use ringdove_protocol::wire::gossip::{
-    Claim, ContactInfo, Digest, DiskSpace, FactVersion, GossipHeader, Heartbeat, MemberDetails,
-    MemberState, NoticeCode, Protocols, StallCause,
+    Claim, ContactInfo, Digest, DiskSpace, FactVersion, GossipHeader, Heartbeat, Latency,
+    MemberDetails, MemberState, NoticeCode, Protocols, StallCause,
 };
 
 use super::Ignored;
@@ -118,6 +118,10 @@ pub(in crate::control) struct RemoteMember {
     stalled_since: Now,
     /// Whether it says that an operation of its disk was slow a short while ago.
     pub disk_was_slow: bool,
+    /// Its latency and whether it is slow, as it last said.
+    pub latency: Option<Latency>,
+    /// When it first said that it is slow, if it is.
+    slow_since: Option<Now>,
     /// How many seconds ago the keys expired that the member is removing; 0 unless that is long.
     pub expiry_backlog_s: u32,
     /// A member to which it says that it cannot send data.
@@ -176,6 +180,8 @@ impl RemoteMember {
             stall: None,
             stalled_since: now,
             disk_was_slow: false,
+            latency: None,
+            slow_since: None,
             expiry_backlog_s: 0,
             cut_off_from: None,
             space: None,
@@ -266,6 +272,8 @@ impl RemoteMember {
         if self.boot < boot {
             self.boot = boot;
             self.stall = None;
+            self.latency = None;
+            self.slow_since = None;
             self.cut_off_from = None;
             if self.process.is_some_and(|known| known.boot < boot) {
                 self.restarted_at = now;
@@ -286,8 +294,11 @@ impl RemoteMember {
         log.iter().zip(known).any(|(new, known)| *new > known)
     }
 
-    /// Notes what the member says of itself in every heartbeat.
-    pub fn on_heartbeat(&mut self, beat: &Heartbeat, now: Now) {
+    /// Notes what the member says of itself in every heartbeat. Returns whether that may change the view.
+    pub fn on_heartbeat(&mut self, beat: &Heartbeat, now: Now) -> bool {
+        let has_new_verdict = self.note_latency(beat.latency, now);
+        let changes_view =
+            has_new_verdict || self.stall != beat.stall || self.disk_was_slow != beat.disk_was_slow;
         self.last_heard = Some(now);
         (self.secret, self.plain) = (beat.secret, beat.plain);
         self.older_secrets = beat.older_secrets;
@@ -315,6 +326,23 @@ impl RemoteMember {
         for (known, new) in self.log.iter_mut().zip(&beat.log) {
             *known = (*known).max(*new);
         }
+        changes_view
+    }
+
+    /// Notes the latency in a heartbeat, and returns whether the member has become slow, or ceased to be.
+    fn note_latency(&mut self, latency: Option<Latency>, now: Now) -> bool {
+        let is_slow = |latency: Option<Latency>| latency.is_some_and(|it| it.is_slow);
+        let differs = is_slow(latency) != is_slow(self.latency);
+        // A member is slow for much longer, so such an early heartbeat without that has been overtaken.
+        let is_early = self.slow_since.is_some_and(|since| now < since + MAX_DATAGRAM_DELAY);
+        if differs && is_early {
+            return false;
+        }
+        if differs {
+            self.slow_since = is_slow(latency).then_some(now);
+        }
+        self.latency = latency;
+        differs
     }
 
     /// Adopts what the member said of itself, if that is newer than what is known. Returns whether

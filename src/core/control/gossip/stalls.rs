@@ -61,7 +61,7 @@ impl Membership {
     }
 
     /// In a large cluster, the regular heartbeats would take minutes to reach every member.
-    fn call_all(&mut self, now: Now, effects: &mut Vec<Effect>) {
+    pub(super) fn call_all(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let up = self.others.iter().filter(|(_, known)| known.up);
         for member in Vec::from_iter(up.map(|(member, _)| *member)) {
             self.call(now, member, effects);

@@ -159,7 +159,7 @@ impl Membership {
             memory_rollbacks: self.memory_rollbacks,
             is_retired: false,
             is_avoided: self.is_avoided(self.me),
-            slow: Vec::new(),
+            slow: self.slow_members(),
             late: self.late_members(),
             peers: peers.collect(),
         }
@@ -221,6 +221,7 @@ impl Membership {
             rolled_back: view.rolled_back,
             memory_rollbacks: view.memory_rollbacks,
             is_avoided: view.is_avoided,
+            slow: view.slow.clone(),
             late: view.late.clone(),
             peers: view.peers.clone(),
         };
@@ -287,6 +288,7 @@ pub(super) struct PublishedView {
     rolled_back: bool,
     memory_rollbacks: u32,
     is_avoided: bool,
+    slow: Vec<MemberNumber>,
     late: Vec<MemberNumber>,
     peers: BTreeMap<MemberNumber, Peer>,
 }

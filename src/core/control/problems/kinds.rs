@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ringdove_protocol::ring::{Copies, Epoch, Feature};
 use ringdove_protocol::wire::datagram::JoinRefusal;
-use ringdove_protocol::wire::gossip::{DiskState, StallCause};
+use ringdove_protocol::wire::gossip::{DiskState, LatencyCause, StallCause};
 
 use super::cluster_seen::ClusterSeen;
 use super::recovery_advice::RecoveryAdvice;
@@ -141,6 +141,8 @@ pub(in crate::control) enum Problem {
     LaneStalled { name: String, addr: SocketAddr, is_avoided: bool },
     /// A member says that it cannot send data to another, and this node reaches both.
     LinkOfOthers { name: String, other: String },
+    /// A member says that it is slow. It has no cause while it only waits to take its keys back.
+    Slow { name: String, cause: Option<LatencyCause>, latency_ms: u16, others_ms: Option<u16> },
     /// A member that leaves does not answer.
     LeavingDown { name: String },
     /// A member runs under a new node ID, at this address, and has not been admitted yet.
@@ -326,6 +328,7 @@ impl Problem {
             Problem::Stalled { cause: StallCause::Other, .. } => "stalled",
             Problem::LaneStalled { .. } => "stalled-connection",
             Problem::LinkOfOthers { .. } => "broken-link",
+            Problem::Slow { .. } => "slow-member",
             Problem::LeavingDown { .. } => "leaving-down",
             Problem::AwaitsAdmission { .. } => "awaits-admission",
             Problem::Replaced { .. } => "replaced",
@@ -368,6 +371,7 @@ impl Problem {
             | Problem::NoLeaderYet
             | Problem::Paused
             | Problem::Unreachable { .. }
+            | Problem::Slow { .. }
             | Problem::LeavingDown { .. }
             | Problem::MissedWrites { .. }
             | Problem::AwaitsAdmission { .. }
@@ -499,6 +503,7 @@ impl Problem {
                 | Problem::Stalled { .. }
                 | Problem::LaneStalled { .. }
                 | Problem::LinkOfOthers { .. }
+                | Problem::Slow { .. }
                 | Problem::LinkDown { .. }
                 | Problem::UnusableAddress { is_member: true, .. }
                 | Problem::OtherSecret { .. }

@@ -159,6 +159,7 @@ impl Problem {
             _ => match super::member_messages::words(self)
                 .or_else(|| super::network_messages::words(self))
                 .or_else(|| super::stall_messages::words(self))
+                .or_else(|| super::slowness::words(self))
                 .or_else(|| super::zone_messages::words(self))
                 .or_else(|| super::breakage::words(self))
             {

@@ -20,6 +20,7 @@ mod messages;
 mod network_messages;
 mod partitions;
 mod recovery_advice;
+mod slowness;
 mod stall_messages;
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ringdove_protocol::ring::{ClusterId, Copies, Epoch, Feature, NodeId};
 use ringdove_protocol::wire::datagram::{ClusterSize, JoinRefusal};
-use ringdove_protocol::wire::gossip::{DiskState, StallCause};
+use ringdove_protocol::wire::gossip::{DiskState, LatencyCause, StallCause};
 
 use super::cluster_seen::ClusterSeen;
 use super::kinds::{ClockEffect, Holdback, Problem, Rejoin, RetirementBlocker, Stall, ZoneChange};
@@ -247,6 +247,14 @@ fn samples() -> Vec<Problem> {
         off: vec![Feature::Renewals],
     }));
     samples.extend(stalls.map(|stall| Problem::Partitions { count: 3, stall }));
+    let causes =
+        [LatencyCause::Pauses, LatencyCause::Disk, LatencyCause::Link, LatencyCause::Other];
+    samples.extend(causes.map(Some).into_iter().chain([None]).map(|cause| Problem::Slow {
+        name: name.clone(),
+        cause,
+        latency_ms: 200,
+        others_ms: Some(12),
+    }));
     samples.extend(ways.map(|way| Problem::VotesLost { name: name.clone(), way }));
     samples.extend(kept.map(|kept| Problem::RetiredActors { count: 16, kept }));
     samples

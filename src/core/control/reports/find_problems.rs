@@ -154,6 +154,7 @@ impl Control {
             }));
         }
         found.extend(members.by_age.iter().filter_map(|number| diagnosis.stall(*number)));
+        found.extend(members.by_age.iter().filter_map(|number| diagnosis.slowness(*number)));
         found.extend(notices_of_members(members));
         found.extend(clocks::problems(members));
         let behind = self.core.recovering.iter().filter(|(_, it)| it.slots == 0 && it.behind > 0);

@@ -33,6 +33,12 @@ impl Control {
             let (name, id) = (members.name_of(*number), id.to_string());
             Some(literal::ZoneChange { name, id, from: zone.clone(), to: to.clone() }.build())
         };
+        let latency = |member: &Member| {
+            let latency = members.latency_of(member.number)?;
+            let cause = latency.cause.name().to_owned();
+            let info = literal::LatencyInfo { ms: latency.ms.into(), cause, slow: latency.is_slow };
+            Some((member.id.to_string(), info.build()))
+        };
         Some(
             literal::PlacementInfo {
                 epoch: ring.epoch.0,
@@ -43,6 +49,7 @@ impl Control {
                 zone_changes: ring.placement.next_zones.iter().filter_map(change).collect(),
                 progress: Some(super::copying::progress(&self.core, members, &self.problems())),
                 node_memory: None,
+                latencies: ring.members.iter().filter_map(latency).collect(),
             }
             .build(),
         )

@@ -104,6 +104,7 @@ fn entry(members: &Membership, number: MemberNumber, has_quorum: impl Fn() -> bo
             takes_writes: stores_writes
                 && members.keys_full_until.is_none()
                 && !refuses_clients(&members.local.notices),
+            is_slow: members.is_slow(number),
             serves_redis: !members.local.redis_off,
         };
     };
@@ -119,6 +120,7 @@ fn entry(members: &Membership, number: MemberNumber, has_quorum: impl Fn() -> bo
             && !known.keys_full
             && !is_worse_off
             && !refuses_clients(&known.notices),
+        is_slow: members.is_slow(number),
         serves_redis: tells && !known.redis_off,
     }
 }

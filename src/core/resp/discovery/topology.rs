@@ -98,7 +98,8 @@ impl Topology {
         let mut nodes: Vec<_> = near.iter().filter(|it| takes_clients(it)).map(endpoint).collect();
         // Clients refresh their topology from any node in it, and would drift to another site. But
         // they must always know a second node.
-        let stays_in_zone = nodes.len() > 1 && nodes.contains(&me) && is_site(ring, zone);
+        let is_site = is_site(ring, zone);
+        let stays_in_zone = nodes.len() > 1 && nodes.contains(&me) && is_site;
         let (home, in_zone) = (if nodes.is_empty() { &far } else { &near }, nodes.len());
         nodes.extend(far.iter().filter(|it| takes_clients(it)).map(endpoint));
         if !nodes.contains(&me) {
@@ -107,7 +108,12 @@ impl Topology {
         // Members that are down keep their places, so a failure moves only their own services.
         let primary = |place: usize| {
             let from_there = home.iter().cycle().skip(place).take(home.len());
-            from_there.filter(|it| takes_clients(it)).map(endpoint).next().unwrap_or(me)
+            let mut from_there = from_there.filter(|it| takes_clients(it));
+            // A slow member is still better than one in another site.
+            let elsewhere =
+                far.iter().cycle().skip(place).take(if is_site { 0 } else { far.len() });
+            let mut all = from_there.clone().chain(elsewhere.filter(|it| takes_clients(it)));
+            all.find(|it| !it.0.is_slow).or_else(|| from_there.next()).map_or(me, endpoint)
         };
         let minority = view_of_minority(ring, roster);
         let bucket = ring.policies.redis().bucket_of(0);

@@ -41,17 +41,19 @@ function memberTable(members, nodes, findings) {
   const figures = new Map(nodes.map((node) => [node.id, node.figures]));
   const stalled = new Set(findings.filter(({ code }) => STALLS.includes(code)).flatMap((it) => it.members));
   /** @type {(member: api.Member) => HTMLElement} */
-  const badge = ({ name, state }) => {
+  const badge = ({ name, state, latency }) => {
     if (state[0] !== 'U') return html('span', { class: 'badge bad' }, 'unreachable');
-    return stalled.has(name) ? html('span', { class: 'badge warn' }, 'stalled') : html('span', { class: 'badge good' }, 'up');
+    if (stalled.has(name)) return html('span', { class: 'badge warn' }, 'stalled');
+    return latency?.slow ? html('span', { class: 'badge warn' }, 'slow') : html('span', { class: 'badge good' }, 'up');
   };
-  return table(['Zone', 'Member', 'State', 'Share', 'Keys', 'Disk'], members.toSorted(byZoneAndName).map((member) => [
+  return table(['Zone', 'Member', 'State', 'Share', 'Keys', 'Disk', 'Latency'], members.toSorted(byZoneAndName).map((member) => [
     member.zone || '–',
     html('span', {}, swatch(member), member.name, html('div', { class: 'quiet' }, [member.leader && 'leader', member.me && 'this node'].filter(Boolean).join(', '))),
     html('span', {}, badge(member),
       html('div', { class: 'quiet' }, [STATES[member.state[1]], member.note].filter(Boolean).join(' · '))),
     `${member.share_percent}\u00a0%`,
     ...storage(figures.get(member.id)),
+    member.latency ? `${member.latency.ms}\u00a0ms` : '–',
   ]));
 }
 
@@ -72,7 +74,7 @@ export async function showCluster(view) {
         rebalancing(status)),
       plots(),
       html('div', { class: 'beside' }, drawRing(ring, members), memberTable(members, nodes, findings)),
-      html('p', { class: 'quiet' }, silent.length > 0 && `The plots leave out ${silent.map(({ name }) => name).join(', ')}. A member sends no figures if it is slow, has no HTTP front, or runs an earlier release.`),
+      html('p', { class: 'quiet' }, silent.length > 0 && `The plots leave out ${silent.map(({ name }) => name).join(', ')}. A member sends no figures if it answers late, has no HTTP front, or runs an earlier release.`),
       html('h2', {}, 'Problems'),
       findings.every(({ grade }) => grade === 'fine') && html('p', { class: 'card' }, 'Nothing needs attention.'),
       ...findings.map(({ grade, what, next }) => html('div', { class: TONES[grade] ? `notice ${TONES[grade]}` : 'notice quiet' }, ...sentence(what), html('div', { class: 'next' }, ...sentence(next)))),

@@ -64,6 +64,7 @@ pub enum ClusterRequest {
 
 /// The answer to a [`ClusterRequest`] that the released [`Answer`](crate::wire::Answer) cannot hold.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(clippy::large_enum_variant, reason = "a released variant cannot be boxed")]
 pub enum ClusterAnswer {
     /// The answer to [`ClusterRequest::Plan`].
     Plan(Box<ChangePlan>),

@@ -5,6 +5,7 @@ pub(super) mod change_set;
 pub(super) mod cluster;
 pub(super) mod explanation;
 pub(super) mod health;
+pub(super) mod latency;
 pub(super) mod memory;
 pub(super) mod placement;
 pub(super) mod plan;

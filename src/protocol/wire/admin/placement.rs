@@ -3,10 +3,12 @@
 //! These types extend the released [`RingInfo`](crate::wire::RingInfo) and [`PlanInfo`], which cannot get
 //! new fields. Invariant: as for questions, fields are added, never renamed.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::ring::Copies;
-use crate::wire::{PlanInfo, ProgressInfo};
+use crate::wire::{LatencyInfo, PlanInfo, ProgressInfo};
 
 /// The replication factor and the zones, with their unfinished changes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +35,10 @@ pub struct PlacementInfo {
     /// The memory of the node that answers. `None` from nodes up to release 0.1.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_memory: Option<super::memory::MemoryInfo>,
+    /// The latencies of the members that are up, by their node IDs. Members up to release 0.1.3 report
+    /// none, and neither does a member in its first seconds.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub latencies: BTreeMap<String, LatencyInfo>,
 }
 
 impl PlacementInfo {

@@ -18,6 +18,7 @@
 //! (`control`).
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -249,6 +250,90 @@ impl From<u8> for StallCause {
         use StallCause::{FailingDisk, HungDisk, Other, Shard, SlowDisk};
         let all = [Other, SlowDisk, HungDisk, FailingDisk, Shard];
         all.get(usize::from(number)).copied().unwrap_or(Other)
+    }
+}
+
+/// By how much a member delays requests, as it has measured that itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "(u16, LatencyCause, bool)", from = "(u16, LatencyCause, bool)")]
+#[non_exhaustive]
+pub struct Latency {
+    /// The longest of the member's delays, in milliseconds.
+    pub ms: u16,
+    /// Which delay that is.
+    pub cause: LatencyCause,
+    /// Whether the member is slow, and so yields its preferred keys. It stays so for a while after its
+    /// latency has fallen.
+    pub is_slow: bool,
+}
+
+impl Latency {
+    /// The latency for a delay, which is rounded up to milliseconds.
+    pub fn new(delay: Duration, cause: LatencyCause, is_slow: bool) -> Self {
+        let ms = u16::try_from(delay.as_micros().div_ceil(1000)).unwrap_or(u16::MAX);
+        Latency { ms, cause, is_slow }
+    }
+}
+
+impl From<Latency> for (u16, LatencyCause, bool) {
+    fn from(it: Latency) -> Self {
+        (it.ms, it.cause, it.is_slow)
+    }
+}
+
+impl From<(u16, LatencyCause, bool)> for Latency {
+    fn from((ms, cause, is_slow): (u16, LatencyCause, bool)) -> Self {
+        Latency { ms, cause, is_slow }
+    }
+}
+
+/// The main cause of a member's [`Latency`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "u8", from = "u8")]
+#[non_exhaustive]
+pub enum LatencyCause {
+    /// A cause that a later release knows.
+    Other,
+    /// The process does not run for a moment, again and again.
+    Pauses,
+    /// The fsyncs for which writes wait.
+    Disk,
+    /// The round trips to all other members.
+    Link,
+}
+
+impl LatencyCause {
+    /// The name that programs read.
+    pub fn name(self) -> &'static str {
+        match self {
+            LatencyCause::Other => "other",
+            LatencyCause::Pauses => "pauses",
+            LatencyCause::Disk => "disk",
+            LatencyCause::Link => "link",
+        }
+    }
+
+    /// The cause in words, to follow "because of".
+    pub fn words(self) -> &'static str {
+        match self {
+            LatencyCause::Other => "a cause that this release does not know",
+            LatencyCause::Pauses => "its pauses",
+            LatencyCause::Disk => "its disk",
+            LatencyCause::Link => "its link",
+        }
+    }
+}
+
+impl From<LatencyCause> for u8 {
+    fn from(cause: LatencyCause) -> u8 {
+        cause as u8
+    }
+}
+
+impl From<u8> for LatencyCause {
+    fn from(number: u8) -> Self {
+        use LatencyCause::{Disk, Link, Other, Pauses};
+        [Other, Pauses, Disk, Link].get(usize::from(number)).copied().unwrap_or(Other)
     }
 }
 
@@ -524,7 +609,7 @@ pub const MAX_NOTICE_CODE: usize = 32;
 /// An upper bound of the size of a heartbeat without its header and its news.
 pub fn heartbeat_bytes(log: &[u64], notices: &[NoticeCode]) -> usize {
     let codes: usize = notices.iter().map(|(_, code)| 5 + code.len()).sum();
-    174 + 9 * log.len() + codes
+    182 + 9 * log.len() + codes
 }
 
 /// A heartbeat: a probe or its answer.
@@ -564,6 +649,10 @@ pub struct Heartbeat {
     /// Whether an operation of the sender's disk was slow in the last 15 s. Earlier releases do not send this.
     #[serde(rename = "w", default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_was_slow: bool,
+    /// The sender's latency, and whether it is slow. Earlier releases do not send this, and neither does a
+    /// member in its first seconds.
+    #[serde(rename = "y", default, skip_serializing_if = "Option::is_none")]
+    pub latency: Option<Latency>,
     /// How many seconds ago the keys expired that the sender is removing; 0 unless that is long. Earlier
     /// releases do not send this.
     #[serde(rename = "x", default, skip_serializing_if = "is_zero")]

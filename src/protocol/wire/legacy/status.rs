@@ -130,6 +130,7 @@ mod tests {
             copy_rate: None,
             progress: None,
             node_memory: None,
+            latencies: Default::default(),
         };
         assert_eq!(progress(&status, Some(&placement)).summary(), Some(&*status.sentences[0]));
         placement.progress = Some(ProgressInfo::default());

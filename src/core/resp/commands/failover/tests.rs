@@ -28,6 +28,7 @@ fn roster(ring: &Ring, me: u16, down: &[u16]) -> Roster {
         addr: member.addr,
         is_up: !down.contains(&member.number.0),
         takes_writes: true,
+        is_slow: false,
         serves_redis: true,
     };
     Roster {
@@ -99,6 +100,20 @@ fn nodes_that_cannot_take_clients_are_passed_over() {
     assert_eq!(named(&roster), [5, 2]);
     roster.members[4].is_up = false;
     assert_eq!(named(&roster), [2]);
+}
+
+#[test]
+fn a_slow_node_is_the_primary_only_if_its_site_has_no_other() {
+    let named = |zones, copies, slow: &[u16]| {
+        let ring = ring(zones, copies);
+        let mut roster = roster(&ring, 1, &[]);
+        roster.members.iter_mut().for_each(|it| it.is_slow = slow.contains(&it.number.0));
+        named(&Topology::of(&ring, &roster).expect("a member"))
+    };
+    assert_eq!(named("aaa", 3, &[1]), [2, 1, 3]);
+    assert_eq!(named("abc", 3, &[1]), [2, 1, 3], "a rack is no site");
+    assert_eq!(named("ababab", 6, &[1]), [3, 1, 5]);
+    assert_eq!(named("ababab", 6, &[1, 3, 5]), [1, 3, 5]);
 }
 
 #[test]
