@@ -503,6 +503,14 @@ rules! {
     HandOver,
     /// A node that returns coordinates nothing until its peers have handed its keys back.
     HandBack,
+    /// Reads and plain writes go to the replicas that have recently answered soonest.
+    RankByLatency,
+    /// A forwarded read is hedged as early as one that this node coordinates.
+    HedgeForwards,
+    /// A slow node yields its preferred keys.
+    YieldKeys,
+    /// A node yields its keys and takes them back only once its peers have no routed request in flight.
+    YieldByHandover,
     /// The confirmation that a batched command relies on begins after the command has arrived.
     ConfirmAfterArrival,
     /// The confirmation that the removal of a value relies on begins after the value's deadline.

@@ -94,7 +94,7 @@ impl World {
             is_retired: false,
             is_avoided: false,
             slow: Vec::new(),
-            late: Vec::new(),
+            silent: Vec::new(),
             peers,
         };
         let answer = |(at, replica): (usize, &Replica)| {

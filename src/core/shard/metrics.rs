@@ -25,6 +25,8 @@ pub struct Metrics {
     pub forwards: u64,
     /// Commands of this shard's clients that did not go to the preferred replica of their key.
     pub diverted: u64,
+    /// Reads for which a further replica was asked, because the first was overdue.
+    pub hedges: u64,
     /// Requests refused before any effect.
     pub failures: u64,
     /// Requests refused because the node was overloaded. They count as `failures` too.

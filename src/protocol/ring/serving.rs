@@ -88,7 +88,7 @@ mod tests {
             is_retired: false,
             is_avoided: false,
             slow: Vec::new(),
-            late: Vec::new(),
+            silent: Vec::new(),
             peers,
         }
         .unserved(&policy);

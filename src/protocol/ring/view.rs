@@ -50,9 +50,10 @@ pub struct View {
     /// The members that are steadily slower than the others, which may include this node. They are up,
     /// but are asked last. Each of them yields the keys for which it is the preferred replica.
     pub slow: Vec<MemberNumber>,
-    /// The members whose lanes have carried no large message for a few seconds. They may be up, but
-    /// coordinate only what no other replica can.
-    pub late: Vec<MemberNumber>,
+    /// The members that count as silent whatever arrives from them, because their lanes have carried no
+    /// large message for a few seconds, or their disks hang. They may be up, but coordinate only what no
+    /// other replica can.
+    pub silent: Vec<MemberNumber>,
     /// Every other member. One that is missing has never answered, and is down.
     pub peers: BTreeMap<MemberNumber, Peer>,
 }

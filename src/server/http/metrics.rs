@@ -275,6 +275,11 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
             "Commands of this node's clients that did not go to the preferred replica of their key.",
             sum(&|it| it.shard.diverted),
         ),
+        (
+            "hedged_reads",
+            "Reads for which a further replica was asked, because the first was overdue.",
+            sum(&|it| it.shard.hedges),
+        ),
         ("short_reads", "Reads answered below their level.", sum(&|it| it.shard.short_reads)),
         (
             "short_writes",

@@ -201,7 +201,7 @@ fn a_lane_that_is_seconds_behind_is_named_although_answers_keep_arriving() {
             "{quarter}"
         );
     }
-    let is_late = |net: &Net| net.nodes[0].view.as_ref().expect("founded").late.contains(&far);
+    let is_late = |net: &Net| net.nodes[0].view.as_ref().expect("founded").silent.contains(&far);
     run(&mut net, 13, &Faults::default());
     assert!(uses(&net, 0, 2) && is_late(&net), "it must first keep up with the writes");
     run(&mut net, 12, &Faults::default());

@@ -42,7 +42,7 @@ pub(crate) struct Node {
     /// Whether the failure detector says that requests do without this node itself.
     pub(crate) is_avoided: bool,
     /// The members whose lanes it finds late.
-    pub(crate) late: Vec<MemberNumber>,
+    pub(crate) silent: Vec<MemberNumber>,
     /// The delay of the node's fsyncs, if its disk is slow or hung.
     pub(crate) disk_delay: Option<DiskDelay>,
     /// In a run with whole nodes, when each fsync of the node has ended or will end.
@@ -192,7 +192,7 @@ impl Node {
             peer_is_up: BTreeMap::new(),
             false_down: BTreeMap::new(),
             is_avoided: false,
-            late: Vec::new(),
+            silent: Vec::new(),
             disk_delay: None,
             fsync_ends: Vec::new(),
             wall_skew_ms: 0,

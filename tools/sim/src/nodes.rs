@@ -80,7 +80,7 @@ impl Nodes {
             is_retired: false,
             is_avoided: node.is_avoided,
             slow: Vec::new(),
-            late: node.late.clone(),
+            silent: node.silent.clone(),
             peers: peers.collect(),
         }
     }

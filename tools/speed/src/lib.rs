@@ -79,7 +79,7 @@ impl Nodes {
                 is_retired: false,
                 is_avoided: false,
                 slow: Vec::new(),
-                late: Vec::new(),
+                silent: Vec::new(),
                 peers: others.map(|other| (MemberNumber(other), peer)).collect::<BTreeMap<_, _>>(),
             };
             shard.step(Now::default(), Event::View(view), &mut Vec::new());

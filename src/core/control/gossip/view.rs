@@ -160,7 +160,7 @@ impl Membership {
             is_retired: false,
             is_avoided: self.is_avoided(self.me),
             slow: self.slow_members(),
-            late: self.late_members(),
+            silent: self.late_members(),
             peers: peers.collect(),
         }
     }
@@ -222,7 +222,7 @@ impl Membership {
             memory_rollbacks: view.memory_rollbacks,
             is_avoided: view.is_avoided,
             slow: view.slow.clone(),
-            late: view.late.clone(),
+            late: view.silent.clone(),
             peers: view.peers.clone(),
         };
         if self.published.as_ref() != Some(&shown) {

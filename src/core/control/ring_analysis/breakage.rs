@@ -143,7 +143,7 @@ pub(in crate::control) fn broken_policies(ring: &Ring) -> BTreeSet<BrokenPolicy>
         is_retired: false,
         is_avoided: false,
         slow: Vec::new(),
-        late: Vec::new(),
+        silent: Vec::new(),
         peers: ring.members.iter().map(|member| (member.number, peer)).collect(),
     };
     let mut broken = BTreeSet::new();

@@ -180,7 +180,7 @@ fn view_of_minority(ring: &Ring, roster: &Roster) -> Option<View> {
         is_retired: false,
         is_avoided: false,
         slow: Vec::new(),
-        late: Vec::new(),
+        silent: Vec::new(),
         peers,
     })
 }

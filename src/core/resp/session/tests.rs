@@ -43,7 +43,7 @@ fn view(protocol: u16) -> View {
         is_retired: false,
         is_avoided: false,
         slow: Vec::new(),
-        late: Vec::new(),
+        silent: Vec::new(),
         peers: BTreeMap::new(),
     }
 }

@@ -101,7 +101,7 @@ impl AntiEntropy {
         let is_fit = |it: &MemberNumber| {
             *it != view.me
                 && view.is_up(*it)
-                && !core.slow_peers.is_late(*it)
+                && !core.peers.is_overdue(*it)
                 && view.is_near(*it) == view.is_near(peer)
                 && partition.settling().is_none_or(|(settling, _)| settling != *it)
                 && !self.is_peer_recovering(
@@ -128,7 +128,7 @@ fn neighbour_before(core: &Core, slot: Slot, peer: MemberNumber) -> Option<Membe
     let partition = view.ring.partition(slot);
     let settling = partition.settling().map(|(member, _)| member);
     let has_copy = |it: &MemberNumber| *it != view.me && Some(*it) != settling;
-    let answers = |it: MemberNumber| view.is_up(it) && !core.slow_peers.is_late(it);
+    let answers = |it: MemberNumber| view.is_up(it) && !core.peers.is_overdue(it);
     partition.row.iter().copied().filter(has_copy).find(|it| view.is_near(*it) && answers(*it))
 }
 

@@ -7,19 +7,20 @@
 //! Invariant: as for requests, a write that may have reached its coordinator is never sent again. It
 //! ends as unknown if no reply comes, whereas a read is declined.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ringdove_protocol::ring::{MemberNumber, Slot, Token, View};
+use ringdove_protocol::ring::{MemberNumber, Slot, View};
+use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
     BatchTerms, BatchedCommand, BatchedMessage, BatchedReply, CommandBatchBuilder, Confirm,
     KeyAccess, ReplyBatch, ReplyBatchBuilder,
 };
 
-use super::Batches;
 use super::replies::Source;
+use super::{Batches, FORWARDED};
 use crate::shard::core::Core;
 use crate::shard::event::Origin;
+use crate::shard::flow_control::latency::Timed;
 use crate::shard::forward::wait_rules::{Quorum, next_probe};
 use crate::shard::forward::{Preference, can_coordinate};
 use crate::shard::get::confirm::fingerprint_to_send;
@@ -107,18 +108,14 @@ fn nearest_replica(
     let is_candidate = |it: &MemberNumber| {
         view.is_up(*it)
             && is_in_scope(view, command.terms.options(), *it)
-            && !(writes && core.slow_peers.probed_at(*it).is_some())
+            && !(writes && core.peers.probed_at(*it).is_some())
     };
     let replicas = view.ring.replica_set(command.token.slot()).iter().copied().filter(is_candidate);
     replicas.min_by_key(|it| {
-        let comes_later = if writes || command.terms.read.is_one() {
-            // This is the order of requests, so a client normally reads where it has written.
-            core.slow_peers.is_slow(*it, core.now.elapsed)
-        } else {
-            // Each further member costs a message, and a confirmation of its own.
-            !outgoing.has_reads_for(*it)
-        };
-        (core.slow_peers.distance(*it, !view.is_near(*it)), comes_later)
+        // Each further member costs a message, and a confirmation of its own. But at the level one the order
+        // is that of requests, so that a client normally reads where it has written.
+        let costs_more = !writes && !command.terms.read.is_one() && !outgoing.has_reads_for(*it);
+        (core.peers.rank(*it, core.now.elapsed), costs_more)
     })
 }
 
@@ -200,6 +197,12 @@ pub(in crate::shard) struct ForwardedBatch {
     deadline: Duration,
 }
 
+/// The kind under which a forwarded batch is timed, if it is.
+fn timed_as(terms: BatchTerms, writes: bool) -> Option<Timed> {
+    let level = if writes { terms.write } else { terms.read };
+    Timed::of_forwarded(level, terms.options().with_routed(writes && terms.is_routed()), writes)
+}
+
 impl Batches {
     /// Sends the commands for other nodes.
     pub(super) fn forward(&mut self, core: &mut Core, source: Source, parts: Outgoing) {
@@ -209,12 +212,26 @@ impl Batches {
             let commands = commands.finish();
             let bytes = commands.as_bytes().len() as u64;
             core.send(member, Head::slot(slot, id), BatchedMessage::Commands(commands));
-            core.slow_peers.on_request_sent(member, now);
+            let kind = timed_as(terms, writes);
+            core.peers.on_request_sent(member, id, kind, now);
             let timeout = core.config.timeout_default;
-            let deadline = now + if writes { timeout } else { timeout / core.config.hedge_divisor };
+            let patience = timeout / core.config.hedge_divisor;
+            let wait = match kind {
+                _ if writes => timeout,
+                // The reads are hedged by declining them: as requests they go to another replica.
+                Some(kind) if holds(Rule::HedgeForwards) => {
+                    let view = core.view.as_ref().expect("admitted only with a ring");
+                    let replicas = view.ring.replica_set(slot);
+                    let delay =
+                        core.peers.hedge_delay(replicas, kind, self.in_flight + indexes.len());
+                    patience.min(delay * core.config.timeout_factor)
+                }
+                _ => patience,
+            };
+            let deadline = now + wait;
             if writes {
                 // A handover of the member's keys must wait for these writes.
-                core.client_routes.begin(Origin::of_batch(id), Token(0), member);
+                core.client_routes.begin(Origin::of_batch(id), FORWARDED, member);
             }
             let unanswered = indexes.len();
             self.in_flight += unanswered;
@@ -279,17 +296,18 @@ impl Batches {
     /// Probes a member that has not answered yet, or gives up at the deadline.
     pub(in crate::shard) fn on_timer(&mut self, core: &mut Core, id: u64, batch: ForwardedBatch) {
         let now = core.now.elapsed;
-        let was_probed = core.slow_peers.probed_at(batch.member).is_some();
+        let was_probed = core.peers.probed_at(batch.member).is_some();
         // A read can be repeated elsewhere, so it does not wait for a member that ignores a probe.
         if now >= batch.deadline || !batch.writes && was_probed {
-            core.slow_peers.mark_late(&BTreeSet::from([batch.member]));
+            core.peers.mark_overdue([batch.member].into_iter());
+            core.metrics.hedges += u64::from(!batch.writes);
             return self.end_forwarded(core, id, batch);
         }
         // After a probe, no further write risks an unknown outcome there until the member sends anything.
         // They go on as requests, which cost more, so a member that is only busy must not be probed.
-        core.slow_peers.on_request_sent(batch.member, now);
-        let is_probe_due = core.slow_peers.is_probe_due(batch.member, now);
-        if is_probe_due && core.slow_peers.begin_probe(batch.member, now) {
+        core.peers.on_request_sent(batch.member, id, None, now);
+        let is_probe_due = core.peers.is_probe_due(batch.member, now);
+        if is_probe_due && core.peers.begin_probe(batch.member, now) {
             let head = Head::slot(batch.slot, core.ids.draw());
             core.send(batch.member, head, BatchedMessage::Confirm(Confirm::default()));
         }
@@ -300,7 +318,7 @@ impl Batches {
     /// Forgets a batch, and gives up those of its commands that have no reply.
     fn end_forwarded(&mut self, core: &mut Core, id: u64, batch: ForwardedBatch) {
         self.forwarded.remove(id);
-        core.client_routes.end(Origin::of_batch(id), Token(0));
+        core.client_routes.end(Origin::of_batch(id), FORWARDED);
         if batch.unanswered == 0 {
             return;
         }

@@ -24,14 +24,15 @@ mod replies;
 
 use std::time::Duration;
 
-use ringdove_protocol::ring::{Feature, MemberNumber, Slot};
+use ringdove_protocol::ring::{Feature, MemberNumber, Slot, Token};
 use ringdove_protocol::wire::{
     BatchedCommand, BatchedMessage, BatchedReply, CommandBatch, CommandRunner, KeyAccess, Level,
     Options, REPLY_BYTES_MAX, ReplyBatchBuilder,
 };
 
 use super::Shard;
-use super::event::BatchOrigin;
+use super::core::Core;
+use super::event::{BatchOrigin, Origin};
 use super::get::confirm::{Reason, is_confirmed_by_sender, on_confirm};
 use super::in_flight::continuations::WriteEnd;
 use super::in_flight::verdict::Verdict;
@@ -49,6 +50,10 @@ const PREFETCH_COMMANDS: usize = 16;
 const REPLIES_BYTES_MAX: usize = 2 << 20;
 /// The same for the members that its commands have visited, in units of `members_per_step`.
 const STEPS_MAX: usize = 32;
+/// What stands for the key in the client routes of batched writes. These run at another node or here, and
+/// are numbered apart.
+const FORWARDED: Token = Token(0);
+const WRITTEN_HERE: Token = Token(1);
 
 /// The batched commands that a shard has taken on.
 #[derive(Default)]
@@ -135,6 +140,14 @@ impl Batches {
     /// How many commands wait, apart from those whose writes do.
     pub(super) fn len(&self) -> usize {
         self.in_flight
+    }
+
+    /// Adds the writes that this shard has begun for its own clients to the client routes.
+    pub(super) fn record_routes(&self, core: &mut Core) {
+        for (id, _) in self.writing.iter().filter(|(_, it)| matches!(it.source, Source::Driver(_)))
+        {
+            core.client_routes.begin(Origin::of_batch(*id), WRITTEN_HERE, core.me());
+        }
     }
 
     /// Whether replies wait for [`Shard::send_batched_replies`].
@@ -301,6 +314,7 @@ impl Shard {
         let Some(Writing { source, index, began, reply }) = self.batches.writing.remove(&id) else {
             return;
         };
+        self.core.client_routes.end(Origin::of_batch(id), WRITTEN_HERE);
         let patience = self.core.config.timeout_default / self.core.config.hedge_divisor;
         let WriteEnd { is_met, is_short, has_written, confirmed, needed } = end;
         let reply = match &reply {

@@ -19,8 +19,8 @@ use crate::shard::commands::write_rules::{
     BatchBasis, Room, log_bytes, members_named, members_stored,
 };
 use crate::shard::execution::{Draft, Execution, Progress};
-use crate::shard::forward::can_coordinate;
 use crate::shard::forward::wait_rules::timeout_of_replica;
+use crate::shard::forward::{Preference, can_coordinate};
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::verdict::Verdict;
 use crate::shard::put::{FastBatch, FastDelete};
@@ -192,8 +192,22 @@ impl<'a> Replica<'a> {
         let core = &self.shard.core;
         self.command.access == KeyAccess::Update
             && can_coordinate(core, token.slot(), self.command.terms.options().scope())
+            && (core.handover_marks.is_empty() || self.is_still_routed_here())
             && !self.shard.commands.has_queue(token)
             && core.retention(key).is_none()
+    }
+
+    /// Whether no handover has begun while the command of this node's client waited for its confirmation.
+    /// Its notice may already be acknowledged.
+    #[cold]
+    fn is_still_routed_here(&self) -> bool {
+        let core = &self.shard.core;
+        let options = self.command.terms.options();
+        let preference =
+            Preference { slot: self.command.token.slot(), scope: options.scope(), options };
+        self.is_forwarded
+            || !self.command.terms.is_routed()
+            || preference.ready_replica(core) == Some(core.me())
     }
 
     /// Deletes a key without subkeys. Returns whether it has had a value.

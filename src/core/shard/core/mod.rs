@@ -9,6 +9,7 @@
 pub(super) mod changes;
 pub(super) mod dot_counters;
 pub(super) mod entry_counts;
+pub(super) mod handover_marks;
 pub(super) mod hybrid_clock;
 pub(super) mod journal;
 pub(super) mod notifications;
@@ -39,10 +40,10 @@ use super::config::ShardConfig;
 use super::event::{Effect, Now};
 use super::flow_control::load_shedding::LoadShedder;
 use super::flow_control::pacing::Pacer;
+use super::flow_control::peers::Peers;
 use super::flow_control::rejection::RejectionCache;
 use super::flow_control::relays::Relays;
 use super::flow_control::room::Room;
-use super::flow_control::slow_peers::SlowPeers;
 use super::in_flight::client_routes::ClientRoutes;
 use super::in_flight::continuations::{AfterRead, Ready};
 use super::in_flight::gate::Gate;
@@ -135,7 +136,8 @@ pub(super) struct Core {
     pub(super) load_shedder: LoadShedder,
     pub(super) rejection: RejectionCache,
     pub(super) room: Room<ReplyTo>,
-    pub(super) slow_peers: SlowPeers,
+    pub(super) peers: Peers,
+    pub(super) handover_marks: handover_marks::HandoverMarks,
     /// Whether this node has restarted, and its peers have not handed its keys back yet.
     pub(super) is_returning: bool,
     /// Until when members that seem down may just not be connected yet (`forward::reconnect`).
@@ -220,7 +222,8 @@ impl Core {
             load_shedder: LoadShedder::new(config.timeout_factor),
             rejection: RejectionCache::default(),
             room: Room::default(),
-            slow_peers: SlowPeers::default(),
+            peers: Peers::default(),
+            handover_marks: handover_marks::HandoverMarks::default(),
             is_returning: false,
             reconnects_until: Duration::ZERO,
             distrusts_copy_until: Duration::ZERO,

@@ -10,7 +10,7 @@ use ringdove_protocol::ring::{Feature, MemberNumber, Partition, View};
 /// two.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::shard) struct RelayGroup {
-    /// The replicas, in the order of the replica set. There is at least one.
+    /// The replicas, in the order of the replica set, but with slow members last. There is at least one.
     pub(in crate::shard) replicas: Vec<MemberNumber>,
     /// The member that is about to join the replica set.
     pub(in crate::shard) incoming: Option<MemberNumber>,
@@ -24,8 +24,8 @@ impl RelayGroup {
         }
         let mut far = partition.row.clone();
         far.retain(|replica| !view.is_near(*replica));
-        // The sort is stable, so each zone keeps the order of the replica set.
-        far.sort_by_key(|replica| view.zone_of(*replica));
+        // The sort is stable, so each zone otherwise keeps the order of the replica set.
+        far.sort_by_key(|replica| (view.zone_of(*replica), view.slow.contains(replica)));
         let zones = far.chunk_by(|one, other| view.zone_of(*one) == view.zone_of(*other));
         let groups = zones.filter(|zone| zone.len() > 1).map(|zone| RelayGroup {
             replicas: zone.iter().copied().filter(|replica| view.is_up(*replica)).collect(),

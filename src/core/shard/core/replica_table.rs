@@ -10,7 +10,7 @@ use ringdove_protocol::ring::{COPIES_MAX, Epoch, Member, MemberNumber, Partition
 use ringdove_protocol::wire::{Level, Options};
 
 use super::relay_groups::RelayGroup;
-use crate::shard::flow_control::slow_peers::SlowPeers;
+use crate::shard::flow_control::peers::{Peers, Rank};
 
 /// The most other replicas that the table holds for a partition. A partition with more always takes
 /// the slow path.
@@ -127,34 +127,25 @@ impl OtherReplicas {
         (self.count_for(level) && (1..=counted.up().len() + 1).contains(&needed)).then_some(needed)
     }
 
-    /// Sorts the replicas into the order in which a read asks them. Slow ones come last, and a
-    /// settling one just before those. The own zone comes before the others.
+    /// Sorts the replicas into the order in which a read asks them: by rank, and a settling one after
+    /// the others of its rank.
     #[inline]
-    pub(in crate::shard) fn in_read_order(mut self, slow_peers: &SlowPeers, now: Duration) -> Self {
-        if self.far.trailing_zeros() < u32::from(self.up) {
-            return self.nearest_first(slow_peers, now);
-        }
-        if let Some(settling) = self.settling {
-            self.members[..usize::from(self.up)].sort_by_key(|member| *member == settling);
-        }
-        // Normally the first replica is fine, and nothing needs sorting.
-        if self.up().first().is_some_and(|first| slow_peers.rank(*first, now) > 0) {
-            // The sort is stable, so a settling replica stays behind others of the same rank.
-            self.members[..usize::from(self.up)].sort_by_key(|it| slow_peers.rank(*it, now));
-        }
-        self
+    pub(in crate::shard) fn in_read_order(self, peers: &Peers, now: Duration) -> Self {
+        // Normally the first of two is fine, and nothing needs sorting.
+        let is_sorted = self.up < 2
+            || self.up == 2
+                && self.settling.is_none()
+                && peers.read_rank(self.members[0], now) == Rank::default();
+        if is_sorted { self } else { self.sorted_by_rank(peers, now) }
     }
 
-    /// [`Self::in_read_order`] if a replica that is up is in another zone.
-    fn nearest_first(self, slow_peers: &SlowPeers, now: Duration) -> Self {
+    fn sorted_by_rank(self, peers: &Peers, now: Duration) -> Self {
         let all = &self.members[..usize::from(self.count)];
         let is_far =
             |member| all.iter().position(|it| *it == member).is_some_and(|at| self.is_far(at));
         let mut members = self.members;
-        members[..usize::from(self.up)].sort_by_key(|member| {
-            let distance = slow_peers.distance(*member, is_far(*member));
-            (distance, slow_peers.rank(*member, now), Some(*member) == self.settling)
-        });
+        members[..usize::from(self.up)]
+            .sort_by_key(|member| (peers.read_rank(*member, now), Some(*member) == self.settling));
         OtherReplicas { members, far: mask(&members[..all.len()], is_far), ..self }
     }
 

@@ -141,7 +141,9 @@ impl Shard {
 
     /// Forwards a request or starts to coordinate it, unless it must wait for connections.
     pub(in crate::shard) fn dispatch(&mut self, admitted: Admitted) {
-        let Some(admitted) = self.reconnect.pass(&mut self.core, admitted) else { return };
+        let Some(admitted) = self.reconnect.pass(&mut self.core, &self.forwards, admitted) else {
+            return;
+        };
         let Admitted { reply_to, head, request, scope, floor, .. } = admitted;
         let token = head.token;
         self.core.before_request(&request, token.slot());

@@ -131,7 +131,7 @@ impl Shard {
         if !self.core.passes_gate(token, batch.store.key) {
             return false;
         }
-        self.core.slow_peers.on_message(sender);
+        self.core.peers.on_message(sender, header.request, self.core.now.elapsed);
         self.newest_ring_of(sender, slot, epoch);
         let scope = Options::from_flags(header.flags).scope();
         let taken = self.coordinator().on_batch_fast(
@@ -151,7 +151,7 @@ impl Shard {
             && self.core.is_in_shard(header.slot)
             && self.forwards.on_reply_fast(&mut self.core, sender, header, body);
         if taken {
-            self.core.slow_peers.on_message(sender);
+            self.core.peers.on_message(sender, header.request, self.core.now.elapsed);
             self.newest_ring_of(sender, header.slot, header.epoch);
             self.core.metrics.fast += 1;
         }
@@ -168,7 +168,7 @@ impl Shard {
         if !self.core.is_peer(sender) || !self.core.is_in_shard(header.slot) {
             return false;
         }
-        self.core.slow_peers.on_message(sender);
+        self.core.peers.on_message(sender, header.request, self.core.now.elapsed);
         self.newest_ring_of(sender, header.slot, header.epoch);
         let (coordinator, epoch) = relay.origin.unwrap_or((sender, header.epoch));
         let (now, store) = (self.core.now, Header { kind: Kind::Store, epoch, ..*header });
@@ -333,7 +333,7 @@ impl Shard {
         if !self.core.is_peer(from) || !self.core.is_in_shard(slot) || !fits {
             return false;
         }
-        self.core.slow_peers.on_message(from);
+        self.core.peers.on_message(from, request, self.core.now.elapsed);
         self.core.note_contact(from);
         let newest = self.newest_ring_of(from, slot, epoch);
         let scope = Options::from_flags(header.flags).scope();
@@ -380,24 +380,24 @@ impl Shard {
         ids.into_iter().for_each(|id| self.move_to_slow_path(id));
     }
 
-    /// Moves the requests whose replicas are late to the slow path. Returns `false` if the tick is
+    /// Moves the requests whose replicas are overdue to the slow path. Returns `false` if the tick is
     /// only for the timer of a request that has finished. The slow path would not have had such a
     /// tick, so it must not even advance the time, from which other timers are counted.
     pub(in crate::shard) fn prepare_tick(&mut self, now: Duration) -> bool {
         if self.next_fast_path_timer().is_none_or(|due| due > now) {
             return true;
         }
-        let late = [
+        let overdue = [
             self.puts.fast.take_due(now),
             self.gets.fast.take_due(now),
             self.forwards.fast.take_due(now),
         ]
         .concat();
-        late.iter().for_each(|id| self.move_to_slow_path(*id));
-        !late.is_empty() || self.next_deadline().is_some_and(|due| due <= now)
+        overdue.iter().for_each(|id| self.move_to_slow_path(*id));
+        !overdue.is_empty() || self.next_deadline().is_some_and(|due| due <= now)
     }
 
-    /// The earliest time at which a request on the fast path may become late.
+    /// The earliest time at which a request on the fast path may become overdue.
     pub(in crate::shard) fn next_fast_path_timer(&self) -> Option<Duration> {
         [self.puts.fast.next(), self.gets.fast.next(), self.forwards.fast.next()]
             .into_iter()

@@ -16,6 +16,7 @@ use crate::shard::Shard;
 use crate::shard::core::replica_table::ReplicaTable;
 use crate::shard::event::{Effect, Event, Now, Origin};
 use crate::shard::forward::reconnect::Reconnect;
+use crate::shard::forward::{ANNOUNCEMENT_ID, Handovers};
 use crate::shard::gather::{on_count, on_inspect};
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::fault::scheduling_fault;
@@ -162,7 +163,7 @@ impl Shard {
             log::debug!("shard {}: a misplaced frame of member {from}", self.core.config.shard);
             return;
         }
-        self.core.slow_peers.on_message(from);
+        self.core.peers.on_message(from, head.request, self.core.now.elapsed);
         self.core.note_contact(from);
         if [Kind::Stored, Kind::StoredBeside, Kind::Declined].contains(&kind) {
             self.core.relays.on_answer(from, head.request, self.core.now.elapsed);
@@ -186,7 +187,7 @@ impl Shard {
                 if let Some(forward) = self.forwards.waiting.take(head.request) {
                     self.forwards.on_answer(&mut self.core, head.request, forward, from, response);
                 } else if matches!(response, Response::Failure(FailureReason::Stopping)) {
-                    self.move_all_to_slow_path();
+                    self.record_all_routes();
                     self.handovers.on_notice(&mut self.core, from, head);
                 } else {
                     self.on_wait_response(from, head.request, response);
@@ -249,6 +250,9 @@ impl Shard {
                 }
             }
             PeerMessage::Declined(Decline::OtherRing) => self.on_epoch_mismatch(from, head.request),
+            PeerMessage::Declined(Decline::Unsettled) if head.request == ANNOUNCEMENT_ID => {
+                Handovers::on_announcement(core, from, head.slot);
+            }
             PeerMessage::Declined(Decline::Unsettled) => self.on_unsettled(from, head.request),
             PeerMessage::Declined(Decline::Damaged) => {
                 self.anti_entropy.on_damaged(core, head.request, from);
@@ -333,7 +337,8 @@ impl Shard {
         // Only the slow path can continue a request under another replica set.
         self.move_all_to_slow_path();
         self.core.replicas = ReplicaTable::of(&view);
-        self.core.slow_peers.set_late_lanes(&view.late, self.core.now.elapsed);
+        self.core.peers.on_view(&view, self.core.now.elapsed);
+        self.handovers.on_view(&self.core);
         self.update_retired_actors(&view);
         self.core.notifications.are_on = view.ring.policies.has_events();
         let before = self.core.view.replace(view.clone());
@@ -418,14 +423,22 @@ impl Shard {
         }
     }
 
+    /// Adds to the client routes the routed writes in flight that have bypassed the router, because a
+    /// handover must wait for them too.
+    fn record_all_routes(&mut self) {
+        self.move_all_to_slow_path();
+        self.puts.record_routes(&mut self.core);
+        self.batches.record_routes(&mut self.core);
+    }
+
     /// Frames to a member may have been lost, so no request waits for that member any longer.
     fn on_lane_lost(&mut self, member: MemberNumber) {
         // Hints and hedged reads, which stand in for the member, exist only on the slow path.
         self.move_all_to_slow_path();
         self.drop_backlog_of(member);
         self.core.relays.forget(member);
-        self.core.slow_peers.on_lane_lost(member);
-        self.handovers.on_lane_lost(member);
+        self.core.peers.on_lane_lost(member);
+        self.handovers.on_lane_lost(&mut self.core, member);
         self.core.offers.on_lane_lost(member);
         self.anti_entropy.on_lane_lost(member);
         for id in self.waiting() {
@@ -554,6 +567,10 @@ impl Shard {
         }
         self.retry_backlog();
         self.fetch_backlog.retry(&mut self.core);
+        if self.handovers.must_change(&self.core) {
+            self.record_all_routes();
+            self.handovers.begin_change(&mut self.core);
+        }
         self.handovers.tick(&mut self.core);
         self.hints.deliver_all(&mut self.core);
         self.run_ready();

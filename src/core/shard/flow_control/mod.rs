@@ -5,18 +5,19 @@
 //! - `room` tracks the memory and the lanes that requests wait for, with a `shared_limit` for what
 //!   all shards use.
 //! - `window` and `copy_flow` limit the data that is copied from peers.
-//! - `pacing` throttles background work that slows local requests, and times hedged reads.
+//! - `pacing` throttles background work that slows local requests.
 //! - `relays` chooses the relay in another zone, and tells when it is overdue.
-//! - `slow_peers` orders replicas so that slow ones are asked last.
+//! - `peers` orders replicas by their `latency`, and times hedged reads.
 //!
 //! These modules only measure and decide. They send nothing and know nothing of the store.
 
 pub(super) mod copy_flow;
+pub(super) mod latency;
 pub(super) mod load_shedding;
 pub(super) mod pacing;
+pub(super) mod peers;
 pub(super) mod rejection;
 pub(super) mod relays;
 pub(super) mod room;
 pub(super) mod shared_limit;
-pub(super) mod slow_peers;
 pub(super) mod window;

@@ -1,5 +1,4 @@
-//! Pacing by the latency of client requests: how fast background work runs, and when a read is
-//! hedged.
+//! Pacing: how fast background work runs, by the latency of client requests.
 //!
 //! The removal of expired values draws on a token bucket, and so do copied pages once they have
 //! slowed clients down. While data is being copied, the latency of the requests
@@ -21,17 +20,7 @@ const BURST_SECONDS: f64 = 0.25;
 /// [`TOLERATED_EXTRA_SECONDS`].
 const TOLERATED_FACTOR: f64 = 2.0;
 const TOLERATED_EXTRA_SECONDS: f64 = 0.002;
-/// The hedge delay as a multiple of the typical read latency. One needless hedged read costs
-/// little, but many would add load when all nodes are busy. The typical latency is higher then, so
-/// the delay grows with it.
-const HEDGE_DELAY_FACTOR: f64 = 4.0;
-const HEDGE_DELAY_MIN: Duration = Duration::from_millis(5);
-/// The hedge delay grows by this step for every [`READS_PER_HEDGE_STEP`] reads in flight. When a
-/// replica stalls, all its reads are late together. Hedging them all would take about that long,
-/// and a busy node would only fall further behind.
-const HEDGE_DELAY_STEP: Duration = Duration::from_millis(1);
-const READS_PER_HEDGE_STEP: usize = 8;
-/// The weight of a new sample in the moving averages of the typical latencies.
+/// The weight of a new sample in the moving average of the typical latency.
 const TYPICAL_SMOOTHING: f64 = 1.0 / 64.0;
 /// The weight of a new sample in the moving average of the latency during copying.
 const COPYING_SMOOTHING: f64 = 1.0 / 8.0;
@@ -54,8 +43,6 @@ pub(in crate::shard) struct Pacer {
     next_adjustment: Duration,
     /// The average latency of requests while nothing is copied, in seconds.
     typical: Option<f64>,
-    /// The average latency of reads, in seconds.
-    read_latency: Option<f64>,
     /// The average latency of requests during copying, since the last adjustment. `None` if there
     /// were no requests.
     copying_latency: Option<f64>,
@@ -80,7 +67,6 @@ impl Pacer {
             filled_at: Duration::ZERO,
             next_adjustment: Duration::ZERO,
             typical: None,
-            read_latency: None,
             copying_latency: None,
             copying: false,
             is_throttled: false,
@@ -100,28 +86,6 @@ impl Pacer {
         } else {
             self.typical = follow(self.typical, TYPICAL_SMOOTHING);
         }
-    }
-
-    /// Records the latency of a client's read, which also steers the hedge delay.
-    #[inline]
-    pub(in crate::shard) fn record_read_latency(&mut self, waited: Duration) {
-        self.record_latency(waited);
-        let waited = waited.as_secs_f64();
-        self.read_latency = Some(
-            self.read_latency.map_or(waited, |reads| reads + (waited - reads) * TYPICAL_SMOOTHING),
-        );
-    }
-
-    /// How long a read waits for a replica before it asks another one as well. That is a few times
-    /// the typical read latency, more if many reads are in flight, and at most `delay_max`.
-    #[inline]
-    pub(in crate::shard) fn hedge_delay(&self, in_flight: usize, delay_max: Duration) -> Duration {
-        let steps = u32::try_from(in_flight / READS_PER_HEDGE_STEP).unwrap_or(u32::MAX);
-        let extra = HEDGE_DELAY_STEP.saturating_mul(steps);
-        let typical = self.read_latency.map(|typical| {
-            Duration::from_secs_f64(typical * HEDGE_DELAY_FACTOR).max(HEDGE_DELAY_MIN)
-        });
-        typical.map_or(delay_max, |typical| (typical + extra).min(delay_max))
     }
 
     /// Whether any budget is left.
@@ -214,29 +178,6 @@ mod tests {
         assert!(noticed < free / 5.0 && noticed > 0.5e6, "{noticed} of {free}");
         let again = pull(&mut pacer, Duration::from_secs(40), 20, typical);
         assert!(again > noticed * 3.0, "{again} after {noticed}");
-    }
-
-    #[test]
-    fn a_read_is_hedged_after_a_few_times_the_typical_latency() {
-        let delay_max = Duration::from_secs(2);
-        let after = |typical: Duration| {
-            let mut pacer = Pacer::new(MB, MB);
-            (0..200).for_each(|_| pacer.record_read_latency(typical));
-            pacer.hedge_delay(0, delay_max)
-        };
-        assert_eq!(Pacer::new(MB, MB).hedge_delay(0, delay_max), delay_max, "nothing is known yet");
-        assert_eq!(after(Duration::from_millis(1)), Duration::from_millis(5));
-        let slow = after(Duration::from_millis(20));
-        assert!(slow > Duration::from_millis(75) && slow < Duration::from_millis(85), "{slow:?}");
-        assert_eq!(after(Duration::from_secs(1)), delay_max);
-    }
-
-    #[test]
-    fn the_hedge_delay_grows_with_the_reads_in_flight() {
-        let (ms, mut pacer) = (Duration::from_millis, Pacer::new(MB, MB));
-        pacer.record_read_latency(ms(1));
-        let late = [7, 80, 2_000, 60_000].map(|in_flight| pacer.hedge_delay(in_flight, ms(2_000)));
-        assert_eq!(late, [5, 15, 255, 2_000].map(ms));
     }
 
     #[test]

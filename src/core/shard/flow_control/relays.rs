@@ -45,7 +45,7 @@ struct RelayState {
     /// When the relay last answered one of those writes.
     answered_at: Duration,
     /// Whether a write has waited for the relay in vain since its last answer.
-    is_late: bool,
+    was_awaited_in_vain: bool,
 }
 
 #[derive(Debug)]
@@ -72,7 +72,7 @@ impl RelayState {
             unanswered: VecDeque::new(),
             unanswered_bytes: 0,
             answered_at: now,
-            is_late: false,
+            was_awaited_in_vain: false,
         }
     }
 
@@ -100,7 +100,8 @@ impl Relays {
         now: Duration,
     ) -> MemberNumber {
         let is_silent = |relay: &RelayState| {
-            relay.is_late || relay.overdue_at().is_some_and(|at| at + SILENT_AFTER <= now)
+            relay.was_awaited_in_vain
+                || relay.overdue_at().is_some_and(|at| at + SILENT_AFTER <= now)
         };
         let answering = replicas.iter().find(|member| !self.get(**member).is_some_and(is_silent));
         *answering.unwrap_or(&replicas[0])
@@ -139,7 +140,7 @@ impl Relays {
     #[inline(never)]
     fn note_answer(&mut self, member: MemberNumber, id: u64, now: Duration) {
         let Some(relay) = self.get_mut(member) else { return };
-        relay.is_late = false;
+        relay.was_awaited_in_vain = false;
         // Earlier writes have arrived too, or are lost for good.
         while relay.unanswered.front().is_some_and(|sent| is_at_most(sent.id, id))
             && let Some(sent) = relay.unanswered.pop_front()
@@ -155,9 +156,9 @@ impl Relays {
     }
 
     /// Records that a write has waited for a relay in vain.
-    pub(in crate::shard) fn mark_late(&mut self, member: MemberNumber) {
+    pub(in crate::shard) fn mark_overdue(&mut self, member: MemberNumber) {
         if let Some(relay) = self.get_mut(member) {
-            relay.is_late = true;
+            relay.was_awaited_in_vain = true;
         }
     }
 

@@ -1,7 +1,7 @@
 //! The fast path of forwarding: a request and its reply are passed on without being decoded.
 //!
 //! Invariant: a request does exactly what it would do as a [`Forward`]. It becomes one as soon as
-//! its replica is late or lost, or answers with anything but a plain reply. Not here: the rules of
+//! its replica is overdue or lost, or answers with anything but a plain reply. Not here: the rules of
 //! forwarding, which are all on the slow path (`forward`).
 
 use std::collections::BTreeSet;
@@ -16,9 +16,10 @@ use ringdove_protocol::wire::{
 
 use super::preference::is_silent;
 use super::wait_rules::timeout_of_replica;
-use super::{Forward, Forwards, Preference, first_wait};
+use super::{FirstWait, Forward, Forwards, Preference};
 use crate::shard::core::Core;
 use crate::shard::event::Origin;
+use crate::shard::flow_control::latency::Timed;
 use crate::shard::in_flight::send_buffer::To;
 use crate::shard::quorum::zones;
 use crate::shard::replies::ReplyTo;
@@ -46,6 +47,7 @@ pub(in crate::shard) struct FastForward {
     token: Token,
     /// Whether the request has gone to its preferred replica.
     is_routed: bool,
+    writes: bool,
     began: Duration,
     /// The client's timeout, which the frame does not have.
     timeout_ms: u32,
@@ -96,7 +98,9 @@ impl Forwards {
             MessageRef::Get(it) => (Kind::Get, it.level, it.timeout_ms, it.key.len(), None),
             _ => return false,
         };
-        if !qualifies(core, (token, options), level, put) {
+        if !qualifies(core, (token, options), level, put)
+            || self.must_leave_replica(core, token, options)
+        {
             return false;
         }
         let (began, timeout) = (core.now.elapsed, core.config.timeout(timeout_ms));
@@ -104,7 +108,7 @@ impl Forwards {
         let view = core.view.as_ref().expect("admitted only with a ring");
         if options.routed {
             let preference = Preference { slot: token.slot(), scope: options.scope(), options };
-            preference.order(view, |it| is_silent(core, it), &mut buffers.replicas);
+            preference.order(core, |it| is_silent(core, it), &mut buffers.replicas);
         } else {
             self.order_replicas(core, (token, options), true, &mut buffers.replicas);
         }
@@ -114,7 +118,12 @@ impl Forwards {
             self.recycle(buffers);
             return false;
         };
-        let id = self.begin(core, token, options, Some(replica));
+        let writes = put.is_some();
+        core.metrics.forwards += 1;
+        if !options.routed {
+            self.key_order.begin(token, writes).latest = Some(replica);
+        }
+        let id = core.ids.draw();
         let final_options = options.with_by_policy(false).with_no_default_ttl(false);
         let (flags, slot, epoch) =
             (final_options.to_flags() | FLAG_FORWARDED, token.slot(), core.epoch());
@@ -131,14 +140,17 @@ impl Forwards {
         let frame = frame.expect("a small request fits into a frame");
         buffers.frame.extend_from_slice(core.send_buffer.bytes(&frame));
         core.send_encoded(To::Member(replica), frame);
-        core.slow_peers.on_request_sent(replica, began);
+        let timed = Timed::of_forwarded(level, options, writes);
+        core.peers.on_request_sent(replica, id, timed, began);
+        let patience = timeout / core.config.hedge_divisor;
+        let wake = began
+            + self.first_wait(core, FirstWait { options, timed, patience }, &buffers.replicas);
         // The window spans a bounded range of IDs, so very old requests must leave it.
         while let Some(first) = self.fast.must_evict(id) {
             self.move_to_slow_path(core, first);
         }
         let is_routed = options.routed;
-        let forward = FastForward { origin, token, is_routed, began, timeout_ms, buffers };
-        let wake = began + first_wait(options, timeout / core.config.hedge_divisor);
+        let forward = FastForward { origin, token, is_routed, writes, began, timeout_ms, buffers };
         self.fast.insert(id, wake, bytes as u32, forward);
         true
     }
@@ -165,7 +177,7 @@ impl Forwards {
         });
         core.send_encoded(to, frame.expect("it has come in a frame"));
         if !forward.is_routed {
-            self.count_down(forward.token);
+            self.key_order.end(forward.token, forward.writes);
         }
         self.recycle(forward.buffers);
         true
@@ -208,8 +220,9 @@ impl Forwards {
             preferred: fast.is_routed.then(|| fast.replica()),
             wait_until: None,
             deadline: fast.began + timeout,
-            hedge_delay: timeout / core.config.hedge_divisor,
-            hedge_at: fast.began + timeout / core.config.hedge_divisor,
+            patience: timeout / core.config.hedge_divisor,
+            patience_ends: fast.began + timeout / core.config.hedge_divisor,
+            timed: Timed::of_forwarded(keyed.level, keyed.options, fast.writes),
             failure: None,
             resends: 0,
             awaits_resend: false,

@@ -14,24 +14,26 @@
 
 mod fast_path;
 mod handover;
+mod key_order;
 mod other_zone;
 mod preference;
 pub(super) mod reconnect;
 mod router;
 pub(super) mod wait_rules;
 
-use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ringdove_protocol::ring::{MemberNumber, Token};
+use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
     Commands, FailureCode, FailureReason, Keyed, Level, Options, Outcome, PutReply, Request,
     Response, SideEffect, WaitMessage, Watched,
 };
 
 use super::core::Core;
+use super::flow_control::latency::Timed;
 use super::hints::Hints;
 use super::in_flight::continuations::Ready;
 use super::in_flight::typed::timeout_ms;
@@ -41,11 +43,12 @@ use super::quorum::zones;
 use super::replies::{Head, ReplyTo};
 
 use fast_path::{Buffers, FastForward};
+use key_order::KeyOrder;
 use other_zone::{answer_from_other_zone, request_for_other_zone};
 use preference::{is_silent, probe};
 use wait_rules::{Quorum, next_probe, timeout_of_replica, waits_without_limit};
 
-pub(super) use handover::Handovers;
+pub(super) use handover::{ANNOUNCEMENT_ID, Handovers};
 pub(super) use preference::{Preference, can_coordinate};
 pub(super) use router::{RoutedRequest, Router};
 
@@ -62,6 +65,14 @@ struct Route {
     replicas: Vec<MemberNumber>,
     /// The preferred replica of a routed request.
     preferred: Option<MemberNumber>,
+}
+
+/// What decides when the timer of a new request first fires.
+#[derive(Debug, Clone, Copy)]
+struct FirstWait {
+    options: Options,
+    timed: Option<Timed>,
+    patience: Duration,
 }
 
 /// A client's request that was forwarded to a replica.
@@ -88,23 +99,18 @@ pub(super) struct Forward {
     /// When the wait of a watch ends. Its timeout counts from then.
     wait_until: Option<Duration>,
     deadline: Duration,
-    hedge_delay: Duration,
-    /// When the first replica is late.
-    hedge_at: Duration,
+    /// How long each replica may take, and when the first has had that time. A plain read is hedged once
+    /// before that.
+    patience: Duration,
+    patience_ends: Duration,
+    /// The kind under which the request is timed, if it is.
+    timed: Option<Timed>,
     /// The latest failure of a replica. The client gets it if no other replica does better.
     failure: Option<FailureReason>,
     /// How often a replica has had no room for the request.
     resends: u32,
     /// Whether the next timer sends the request to that replica again.
     awaits_resend: bool,
-}
-
-/// The requests in flight for one token.
-#[derive(Debug, Default)]
-struct TokenRequests {
-    count: u32,
-    /// The replica that the latest of them has gone to.
-    latest: Option<MemberNumber>,
 }
 
 /// The forwarded requests that are in flight.
@@ -114,8 +120,7 @@ pub(super) struct Forwards {
     pub(super) fast: Window<FastForward>,
     /// The buffers of finished requests on the fast path, for reuse.
     buffers: Vec<Buffers>,
-    /// The tokens with requests in flight on either path. Routed requests are left out.
-    by_token: foldhash::HashMap<Token, TokenRequests>,
+    key_order: KeyOrder,
 }
 
 impl Forwards {
@@ -149,7 +154,12 @@ impl Forwards {
         let wait_until = request.wait_ms().map(|wait_ms| core.end_of_wait(wait_ms));
         let due = wait_until.unwrap_or(core.now.elapsed);
         let deadline = due + timeout;
-        let hedge_delay = timeout / core.config.hedge_divisor;
+        let patience = timeout / core.config.hedge_divisor;
+        // A watch waits for a change, and a read with a floor may wait for a write.
+        let has_floor = matches!(&request, Request::Get(read) if !read.get.floor.is_empty());
+        let timed = Timed::of_forwarded(level, options, !is_safe_to_retry)
+            .filter(|_| wait_until.is_none() && !has_floor);
+        let wake = due + self.first_wait(core, FirstWait { options, timed, patience }, &replicas);
         let forward = Forward {
             reply_to,
             token,
@@ -164,17 +174,22 @@ impl Forwards {
             preferred,
             wait_until,
             deadline,
-            hedge_delay,
-            hedge_at: due + hedge_delay,
+            patience,
+            patience_ends: due + patience,
+            timed,
             failure: None,
             resends: 0,
             awaits_resend: false,
         };
-        let id = self.begin(core, token, options, None);
+        core.metrics.forwards += 1;
+        if !options.routed {
+            self.key_order.begin(token, !is_safe_to_retry);
+        }
+        let id = core.ids.draw();
         if wait_until.is_some() {
             core.waits.insert(reply_to, id);
         }
-        self.waiting.begin(id, due + first_wait(options, hedge_delay), bytes);
+        self.waiting.begin(id, wake, bytes);
         self.try_next_replica(core, id, forward);
     }
 
@@ -197,42 +212,49 @@ impl Forwards {
         self.forward(core, reply_to, token, unrouted(request));
     }
 
-    /// Counts a new request with its replica, if that is chosen already. Returns its ID.
-    fn begin(
-        &mut self,
-        core: &mut Core,
-        token: Token,
-        options: Options,
-        to: Option<MemberNumber>,
-    ) -> u64 {
-        core.metrics.forwards += 1;
-        if !options.routed {
-            let TokenRequests { count, latest } = self.by_token.entry(token).or_default();
-            (*count, *latest) = (*count + 1, to.or(*latest));
+    /// How long a new request for these replicas waits before its timer first fires.
+    #[inline]
+    fn first_wait(&self, core: &Core, request: FirstWait, replicas: &[MemberNumber]) -> Duration {
+        match request.timed {
+            Some(kind) if kind != Timed::Write && holds(Rule::HedgeForwards) => {
+                let delay =
+                    core.peers.hedge_delay(replicas, kind, self.fast.len() + self.waiting.len());
+                request.patience.min(delay * core.config.timeout_factor)
+            }
+            _ if request.options.routed => next_probe(Duration::ZERO, request.patience),
+            _ => request.patience,
         }
-        core.ids.draw()
     }
 
     /// Forgets a request that has ended on the slow path.
     fn end(&mut self, id: u64, forward: &Forward) {
         self.waiting.remove(id);
         if !forward.options.routed {
-            self.count_down(forward.token);
+            self.key_order.end(forward.token, !forward.is_safe_to_retry);
         }
     }
 
-    fn count_down(&mut self, token: Token) {
-        if let Entry::Occupied(mut requests) = self.by_token.entry(token) {
-            requests.get_mut().count -= 1;
-            if requests.get().count == 0 {
-                requests.remove();
-            }
+    /// Whether a new request for a key must wait until those in flight have ended, because it would follow
+    /// them to a slow member. A hot key always has some in flight, and would never leave that member.
+    #[inline]
+    pub(super) fn must_leave_replica(&self, core: &Core, token: Token, options: Options) -> bool {
+        let Some(view) = core.view.as_ref().filter(|view| !view.slow.is_empty()) else {
+            return false;
+        };
+        let is_slow = |replica: MemberNumber| view.slow.contains(&replica);
+        if options.routed
+            || !self.key_order.has_writes(token)
+            || !self.key_order.replica_of(token).is_some_and(is_slow)
+        {
+            return false;
         }
+        let mut replicas = Vec::new();
+        self.order_replicas(core, (token, options), false, &mut replicas);
+        replicas.first().is_some_and(|first| !is_slow(*first))
     }
 
-    /// Fills `replicas` with those that are up, in the order in which they will be asked. The own
-    /// zone comes first, and within a zone slow replicas come last. `is_ordered` says whether the
-    /// request keeps its order with others for the key.
+    /// Fills `replicas` with those that are up, in the order in which they will be asked. `is_ordered`
+    /// says whether the request keeps its order with others for the key.
     fn order_replicas(
         &self,
         core: &Core,
@@ -245,18 +267,15 @@ impl Forwards {
         let replica_set = view.ring.replica_set(token.slot()).iter().copied();
         replicas.extend(replica_set.filter(|replica| view.is_up(*replica) && may_ask(*replica)));
         // Lagging replicas keep their place, so that the route of a key changes seldom.
-        replicas.sort_by_key(|replica| core.slow_peers.is_slow(*replica, core.now.elapsed));
-        if options.local {
-            // Another zone makes the answer short, so even a late replica of this one comes first.
-            replicas.sort_by_key(|replica| !view.is_near(*replica));
-        } else {
-            zones::nearest_first(view, &core.slow_peers, replicas);
-        }
+        // For a local request, another zone makes the answer short, so it comes after an overdue replica too.
+        replicas.sort_by_key(|replica| {
+            (options.local && !view.is_near(*replica), core.peers.rank(*replica, core.now.elapsed))
+        });
         // The order may have been another when an earlier request for this key was sent. This one
         // follows it, however slow that replica is, so that they take effect in order.
         if is_ordered
-            && let Some(TokenRequests { latest: before, .. }) = self.by_token.get(&token)
-            && let Some(index) = replicas.iter().position(|replica| Some(*replica) == *before)
+            && let Some(before) = self.key_order.replica_of(token)
+            && let Some(index) = replicas.iter().position(|replica| *replica == before)
         {
             replicas[..=index].rotate_right(1);
         }
@@ -272,9 +291,9 @@ impl Forwards {
         send_to_next_replica(core, id, &mut forward);
         if !is_hedge
             && !forward.options.routed
-            && let Some(TokenRequests { latest, .. }) = self.by_token.get_mut(&forward.token)
+            && let Some(replica) = forward.pending.first()
         {
-            *latest = forward.pending.first().copied().or(*latest);
+            self.key_order.on_sent(forward.token, *replica);
         }
         if forward.pending.is_empty() {
             self.give_up_on_replicas(core, id, forward);
@@ -384,15 +403,22 @@ impl Forwards {
         mut forward: Forward,
     ) {
         if std::mem::take(&mut forward.awaits_resend) && core.now.elapsed < forward.deadline {
-            forward.hedge_at = core.now.elapsed + forward.hedge_delay;
-            let wake = core.now.elapsed + first_wait(forward.options, forward.hedge_delay);
+            forward.patience_ends = core.now.elapsed + forward.patience;
+            // The replicas lack room, so a hedge would only add to their load.
+            let request =
+                FirstWait { options: forward.options, timed: None, patience: forward.patience };
+            let wake = core.now.elapsed + self.first_wait(core, request, &[]);
             self.waiting.rearm(id, wake.min(forward.deadline));
             return self.try_next_replica(core, id, forward);
+        }
+        if !forward.options.routed && core.now.elapsed < forward.patience_ends.min(forward.deadline)
+        {
+            return self.hedge_early(core, id, forward);
         }
         // The timeout of a delete allows for many steps, but a silent replica takes none of them.
         let is_given_up = |replica: &MemberNumber| {
             let usual = core.config.timeout_default;
-            core.slow_peers.probed_at(*replica).is_some_and(|at| core.now.elapsed >= at + usual)
+            core.peers.probed_at(*replica).is_some_and(|at| core.now.elapsed >= at + usual)
         };
         let over = core.now.elapsed >= forward.deadline
             || forward.request.commands().is_some_and(Commands::may_take_many_steps)
@@ -400,14 +426,14 @@ impl Forwards {
         if forward.options.routed && !over {
             let key = forward.request.keyed().expect("a request about a key").key;
             forward.pending.iter().for_each(|replica| probe(core, *replica, key));
-            let is_late = core.now.elapsed >= forward.hedge_at
+            let is_overdue = core.now.elapsed >= forward.patience_ends
                 || forward.pending.iter().all(|replica| is_silent(core, *replica));
-            if !(forward.is_safe_to_retry && is_late) {
+            if !(forward.is_safe_to_retry && is_overdue) {
                 self.waiting.rearm(id, next_probe(core.now.elapsed, forward.deadline));
                 return self.waiting.restore(id, forward);
             }
         }
-        core.slow_peers.mark_late(&forward.pending);
+        core.peers.mark_overdue(forward.pending.iter().copied());
         match (forward.is_safe_to_retry, over) {
             (false, true) => self.reply_unknown(core, id, forward),
             (true, true) => {
@@ -425,8 +451,10 @@ impl Forwards {
             }
             // A hedged read: the replicas that were asked before may still answer first.
             (true, false) => {
-                let wake = (core.now.elapsed + forward.hedge_delay).min(forward.deadline);
+                let wake = (core.now.elapsed + forward.patience).min(forward.deadline);
                 self.waiting.rearm(id, wake);
+                core.metrics.hedges +=
+                    u64::from(forward.wait_until.is_none() && !forward.untried.is_empty());
                 // An available read has no time to try the replicas one by one.
                 while forward.options.available
                     && !forward.options.routed
@@ -437,6 +465,25 @@ impl Forwards {
                 self.try_next_replica(core, id, forward);
             }
         }
+    }
+
+    /// Asks a second replica for a read whose first one has taken several times the usual latency.
+    fn hedge_early(&mut self, core: &mut Core, id: u64, mut forward: Forward) {
+        core.peers.mark_overdue(forward.pending.iter().copied());
+        let view = core.view.as_ref().expect("admitted only with a ring");
+        forward.untried.retain(|replica| view.is_up(*replica));
+        // The answer of another zone would be short, and the read must not overtake a write of its key.
+        if let Some(&next) = forward.untried.front()
+            && zones::is_in_scope(view, forward.options, next)
+            && !self.key_order.has_writes(forward.token)
+        {
+            core.metrics.hedges += 1;
+            send_to_next_replica(core, id, &mut forward);
+            // Otherwise the reads of a hot key would follow each other to the first replica for ever.
+            self.key_order.on_sent(forward.token, next);
+        }
+        self.waiting.rearm(id, forward.patience_ends.min(forward.deadline));
+        self.waiting.restore(id, forward);
     }
 
     /// Tells the client that a replica may have applied the write, and that no answer will come.
@@ -527,11 +574,6 @@ fn unrouted(request: Request) -> Request {
     request.with_options(options)
 }
 
-/// How long a request waits before its timer first fires.
-fn first_wait(options: Options, hedge_delay: Duration) -> Duration {
-    if options.routed { next_probe(Duration::ZERO, hedge_delay) } else { hedge_delay }
-}
-
 /// Sends the request to the next replica that is up. Does nothing if there is none.
 fn send_to_next_replica(core: &mut Core, id: u64, forward: &mut Forward) {
     while let Some(replica) = forward.untried.pop_front() {
@@ -543,9 +585,9 @@ fn send_to_next_replica(core: &mut Core, id: u64, forward: &mut Forward) {
             forward.out_of_scope.push(replica);
         }
         core.send(replica, Head::key(forward.token, id), message);
-        // A replica that lets a watch wait is not slow.
+        // A replica that lets a watch wait owes no answer yet.
         if forward.wait_until.is_none() {
-            core.slow_peers.on_request_sent(replica, core.now.elapsed);
+            core.peers.on_request_sent(replica, id, forward.timed, core.now.elapsed);
         }
         forward.pending.insert(replica);
         return;

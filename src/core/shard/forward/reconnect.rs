@@ -5,6 +5,8 @@
 //! a request waits until its level of replicas is up, as the clients of a restarted node do. An
 //! available one waits for one replica.
 //!
+//! A request also waits here while earlier ones for its key are at a slow member, which it must not follow.
+//!
 //! Invariant: a request that is held back has had no effect, and keeps its order with the others for
 //! its key. Not here: requests that have already begun (`commands::survey`, `put`).
 
@@ -15,6 +17,7 @@ use ringdove_protocol::ring::{Scope, Token, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{Action, Request, UnmetLevel, literal};
 
+use super::Forwards;
 use crate::shard::core::Core;
 use crate::shard::in_flight::typed::timeout_ms;
 use crate::shard::put::unmet_with_read;
@@ -96,6 +99,7 @@ impl Reconnect {
     pub(in crate::shard) fn pass(
         &mut self,
         core: &mut Core,
+        forwards: &Forwards,
         mut admitted: Admitted,
     ) -> Option<Admitted> {
         let now = core.now.elapsed;
@@ -105,7 +109,11 @@ impl Reconnect {
         {
             read_at_write_level(view, token, &mut admitted.request);
         }
-        let may_wait = (core.is_reconnecting() || !self.held.is_empty() || now > admitted.arrived)
+        let must_leave = forwards.must_leave_replica(core, token, admitted.request.options());
+        let may_wait = (core.is_reconnecting()
+            || must_leave
+            || !self.held.is_empty()
+            || now > admitted.arrived)
             && matches!(admitted.reply_to, ReplyTo::Client(_))
             && admitted.request.wait_ms().is_none();
         let Some(keyed) = admitted.request.keyed().filter(|_| may_wait) else {
@@ -127,8 +135,7 @@ impl Reconnect {
         let needed = replicas_needed(view, token.slot(), keyed.level, keyed.options).unwrap_or(0);
         let needed = if keyed.options.available { needed.min(1) } else { needed };
         // The last part of the timeout is left for what can be done without the replicas.
-        let must_wait = core.is_reconnecting()
-            && up.count() < needed
+        let must_wait = (must_leave || core.is_reconnecting() && up.count() < needed)
             && now + timeout / core.config.hedge_divisor < deadline;
         if must_wait || self.held_keys.contains(&token) {
             if self.held.is_empty() {

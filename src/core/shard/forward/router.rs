@@ -89,25 +89,24 @@ impl Router {
         // A request with a short timeout cannot wait until a replica counts as silent.
         let patience = timeout.min(core.config.timeout_default) / core.config.hedge_divisor;
         let is_impatient = now >= arrived + patience;
-        let is_probed = |it: MemberNumber| core.slow_peers.probed_at(it).is_some();
-        let is_awaited = |it: MemberNumber| is_probed(it) || core.slow_peers.is_in_handover(it);
+        let is_probed = |it: MemberNumber| core.peers.probed_at(it).is_some();
+        let is_awaited = |it: MemberNumber| is_probed(it) || core.handover_marks.is_held(it);
         // The wait of a blocked pop has no effect, so it has no outcome or order to protect.
         let is_wait = routed.request.wait_ms().is_some();
         let is_skipped = |it: MemberNumber| {
             is_silent(core, it)
                 || is_impatient && is_awaited(it)
-                || is_wait && core.slow_peers.is_in_handover(it)
+                || is_wait && core.handover_marks.is_held(it)
         };
-        let view = core.view.as_ref().expect("admitted only with a ring");
         let preference = Preference { slot: token.slot(), scope, options: keyed.options };
-        let preferred = preference.preferred(view);
+        let preferred = preference.preferred(core);
         let mut replicas = Vec::new();
-        preference.order(view, is_skipped, &mut replicas);
+        preference.order(core, is_skipped, &mut replicas);
 
         let first = replicas.first().copied();
         let client_key = ClientKey::of(origin, token);
         // The lanes of a node that returns open one by one, so a replica that seems down may coordinate.
-        let awaits_lane = core.is_returning && !is_impatient && !preference.is_substitute_up(view);
+        let awaits_lane = core.is_returning && !is_impatient && !preference.is_substitute_up(core);
         let must_wait = awaits_lane || first.is_some_and(|it| is_awaited(it) && !is_skipped(it));
         let would_overtake = self.held_keys.contains(&client_key)
             || core.client_routes.replica_of(client_key).is_some_and(|it| Some(it) != first);

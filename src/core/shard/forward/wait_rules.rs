@@ -10,7 +10,7 @@ use ringdove_protocol::wire::{Level, Options};
 
 use crate::shard::core::Core;
 use crate::shard::event::ReservedConnection;
-use crate::shard::flow_control::slow_peers::PROBE_INTERVAL;
+use crate::shard::flow_control::peers::PROBE_INTERVAL;
 use crate::shard::quorum::zones;
 use crate::shard::replies::ReplyTo;
 

@@ -116,7 +116,7 @@ pub(super) fn reply_get(
             return core.ready.push_back(Ready::Renew(Box::new(renewing)));
         }
     }
-    core.pacer.record_read_latency(core.now.elapsed.saturating_sub(get.began));
+    core.pacer.record_latency(core.now.elapsed.saturating_sub(get.began));
     let mut values: Vec<(Dot, Value)> =
         dots.iter().filter_map(|dot| Some((*dot, get.values.get(dot)?.clone()))).collect();
     // The joined context also covers the omitted values. A write with it would replace values that

@@ -13,7 +13,7 @@
 //! the two meet the level, nobody else is asked about the slot.
 //!
 //! A confirmation repairs nothing and asks nobody twice. What it cannot confirm is left to an ordinary
-//! read, which then asks a replica that was late last. That is the hedged read.
+//! read, which then asks an overdue replica last. That is the hedged read.
 //!
 //! Invariant: a confirmation begins after the work that relies on it has arrived, and holds only under
 //! the ring that it began under. Not here: that work (`batched`, `expiry`, `commands`).
@@ -30,6 +30,7 @@ use ringdove_protocol::wire::{
 use crate::shard::core::Core;
 use crate::shard::core::replica_table::OtherReplicas;
 use crate::shard::core::unsynced::DeferredAnswer;
+use crate::shard::flow_control::latency::Timed;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::verdict::Verdict;
 use crate::shard::in_flight::waiting::Waiting;
@@ -54,6 +55,8 @@ pub(in crate::shard) struct Confirmation {
     /// How many slots had been reset when it began.
     resets: u64,
     began: Duration,
+    /// How long a confirmation for commands waits for its answers.
+    hedge_delay: Duration,
     /// The questions that are not answered yet.
     questions: Vec<Question>,
     verdict: Verdict,
@@ -102,12 +105,18 @@ impl Confirmation {
         if chosen == needed {
             return true;
         }
-        for &peer in others.in_read_order(&core.slow_peers, core.now.elapsed).up() {
+        let ordered = others.in_read_order(&core.peers, core.now.elapsed);
+        for (at, &peer) in ordered.up().iter().enumerate() {
             let is_asked = self.questions.iter().any(|it| it.peer == peer && it.takes(slot));
             if chosen < needed && !is_asked && others.counts(peer) {
                 let classes = core.classes_with(peer);
                 let class = slot.shard(classes);
                 self.questions.push(Question { peer, classes, class, slots: vec![slot] });
+                if let Reason::Commands { in_flight, .. } = self.reason {
+                    let delay =
+                        core.peers.hedge_delay(&ordered.up()[at..], Timed::Fetch, in_flight);
+                    self.hedge_delay = self.hedge_delay.max(delay);
+                }
                 chosen += 1;
             }
         }
@@ -137,6 +146,7 @@ impl Confirmations {
             epoch: core.epoch(),
             resets: core.metrics.slots_started_over,
             began: core.now.elapsed,
+            hedge_delay: Duration::ZERO,
             questions: Vec::new(),
             verdict: Verdict::begun_at(core.now.wall_ms, core.durable_batch()),
         };
@@ -171,7 +181,9 @@ impl Confirmations {
                 synced: reason == Reason::Sweeps,
             };
             core.send(*peer, Head::slot(slots[0], id), BatchedMessage::Confirm(confirm));
-            core.slow_peers.on_request_sent(*peer, core.now.elapsed);
+            // The answer to a sweep waits for an fsync.
+            let kind = (reason != Reason::Sweeps).then_some(Timed::Fetch);
+            core.peers.on_request_sent(*peer, id, kind, core.now.elapsed);
         }
         if confirmation.questions.is_empty() {
             conclude(core, id, confirmation);
@@ -181,9 +193,8 @@ impl Confirmations {
         let wait = match reason {
             // A request would have no other replica to turn to.
             Reason::Commands { level: Level::All, options, .. } if !options.available => patience,
-            Reason::Commands { in_flight, .. } => {
-                let delay = core.pacer.hedge_delay(in_flight, patience);
-                patience.min(delay * core.config.timeout_factor)
+            Reason::Commands { .. } => {
+                patience.min(confirmation.hedge_delay * core.config.timeout_factor)
             }
             Reason::Expiry | Reason::Sweeps => patience,
         };
@@ -203,15 +214,15 @@ impl Confirmations {
         let is_answered = |it: &Question| it.peer == from && it.takes(head.slot);
         if let Some(at) = confirmation.questions.iter().position(is_answered) {
             confirmation.questions.swap_remove(at);
-            // As after any read, later ones avoid a replica that has missed writes.
+            // As after any read, later ones ask a replica last that has missed writes.
             if clocks.iter().any(|(slot, clock)| clock.has_gap_in(core.store.clock(*slot))) {
-                core.slow_peers.mark_lagging(from, core.now.elapsed);
+                core.peers.mark_lagging(from, core.now.elapsed);
             }
             confirmation.verdict.add_clocks(clocks);
         }
         let is_timed = matches!(confirmation.reason, Reason::Commands { .. });
         if is_timed && confirmation.questions.is_empty() {
-            core.pacer.record_read_latency(core.now.elapsed.saturating_sub(confirmation.began));
+            core.pacer.record_latency(core.now.elapsed.saturating_sub(confirmation.began));
         }
         self.advance(core, head.request, confirmation);
     }
@@ -230,14 +241,15 @@ impl Confirmations {
         self.advance(core, id, confirmation);
     }
 
-    /// Gives up the slots whose replicas are late.
+    /// Gives up the slots whose replicas are overdue.
     pub(in crate::shard) fn on_timer(
         &mut self,
         core: &mut Core,
         id: u64,
         mut confirmation: Confirmation,
     ) {
-        core.slow_peers.mark_late(&confirmation.questions.iter().map(|it| it.peer).collect());
+        core.peers.mark_overdue(confirmation.questions.iter().map(|it| it.peer));
+        core.metrics.hedges += u64::from(matches!(confirmation.reason, Reason::Commands { .. }));
         for question in confirmation.questions.drain(..) {
             confirmation.verdict.exclude(&question.slots);
         }

@@ -14,6 +14,7 @@ use ringdove_protocol::wire::{Fetch, Options, PeerMessage};
 
 use super::GetRequest;
 use crate::shard::core::Core;
+use crate::shard::flow_control::latency::Timed;
 use crate::shard::quorum::zones;
 use crate::shard::replica_sets::votes::readers;
 use crate::shard::replies::Head;
@@ -54,8 +55,7 @@ fn send_fetch(core: &mut Core, id: u64, get: &mut GetRequest, replica: MemberNum
     let synced = get.wants_synced();
     let fetch = Fetch { key: get.key.clone(), have, synced, local: get.options.local, digest };
     core.send(replica, Head::key(get.token, id), PeerMessage::Fetch(fetch));
-    // If the replica stays silent, later reads ask it last.
-    core.slow_peers.on_request_sent(replica, core.now.elapsed);
+    core.peers.on_request_sent(replica, id, Some(Timed::Fetch), core.now.elapsed);
     get.pending.insert(replica);
 }
 
@@ -96,7 +96,7 @@ pub(super) fn poll_for_floor(core: &Core, get: &mut GetRequest) {
     let others = zones::replicas_in_scope(view, get.slot(), get.options);
     // The missing write may have reached any replica since it answered, including this one.
     get.untried = others.filter(|replica| *replica != view.me && view.is_up(*replica)).collect();
-    zones::nearest_first(view, &core.slow_peers, get.untried.make_contiguous());
+    core.peers.sort_for_read(get.untried.make_contiguous(), core.now.elapsed);
     read_local(core, get);
 }
 

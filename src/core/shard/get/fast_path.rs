@@ -6,7 +6,7 @@
 //! replica's clock is ahead.
 //!
 //! Invariant: a read does exactly what it would do as a [`GetRequest`]. It becomes one as soon as
-//! the other replica has another value, is late or declines, or a new view arrives. Not here: the
+//! the other replica has another value, is overdue or declines, or a new view arrives. Not here: the
 //! rules of reading, which are all on the slow path (`get`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +25,7 @@ use super::short::Patience;
 use super::{GetRequest, Gets, Purpose};
 use crate::shard::core::Core;
 use crate::shard::core::replica_table::OtherReplicas;
+use crate::shard::flow_control::latency::Timed;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::loads::Values;
 use crate::shard::in_flight::send_buffer::To;
@@ -109,7 +110,7 @@ impl Gets {
         if !(1..=2).contains(&needed) || needed > others.up().len() + 1 || core.is_recovering() {
             return false;
         }
-        let others = others.in_read_order(&core.slow_peers, core.now.elapsed);
+        let others = others.in_read_order(&core.peers, core.now.elapsed);
         // The look-up gives up on siblings and on residual contexts, which need a real join.
         let found = match reply_to {
             ReplyTo::Group(_) => core.store.find_loaded(slot, token, get.key),
@@ -189,11 +190,11 @@ impl Gets {
         });
         let first = others.up()[0];
         core.send_encoded(To::Member(first), frame.expect("a key fits into a frame"));
-        core.slow_peers.on_request_sent(first, core.now.elapsed);
+        core.peers.on_request_sent(first, id, Some(Timed::Fetch), core.now.elapsed);
         core.metrics.gets += 1;
         let timeout = core.config.timeout(get.timeout_ms);
         let patience = timeout / core.config.hedge_divisor;
-        let hedge_delay = self.hedge_delay(core, patience);
+        let hedge_delay = self.hedge_delay(core, others.up()).min(patience);
         let wait = match read.options.available {
             true => hedge_delay.min(Patience::before_asking_all(patience)),
             false => hedge_delay,
@@ -387,7 +388,7 @@ fn answer(
     });
     core.scratch = context;
     let Some(frame) = frame else { return false };
-    core.pacer.record_read_latency(core.now.elapsed.saturating_sub(read.began));
+    core.pacer.record_latency(core.now.elapsed.saturating_sub(read.began));
     core.send_encoded(to, frame);
     true
 }

@@ -2,7 +2,7 @@
 //! replies, and then repairs the replicas that were behind.
 //!
 //! The coordinator is a replica and counts itself. It tells the others which dots it has, and they
-//! send bytes only for values that it lacks (like Cassandra's digest reads). If a replica is late,
+//! send bytes only for values that it lacks (like Cassandra's digest reads). If a replica is overdue,
 //! another one is asked as well (a hedged read).
 //!
 //! A read may carry a *floor*: a causal context that the answer must include, which gives a client
@@ -45,6 +45,7 @@ use ringdove_protocol::wire::{
 
 use super::core::Core;
 use super::fast_path_switch::is_enabled;
+use super::flow_control::latency::Timed;
 use super::in_flight::continuations::{AfterRead, RenewRequest};
 use super::in_flight::loads::Values;
 use super::in_flight::waiting::Waiting;
@@ -305,13 +306,13 @@ impl Gets {
         }
         let answering = readers_in_scope(view, slot, options);
         let others = answering.iter().copied().filter(|replica| *replica != me);
-        // Slow and lagging replicas are asked last, but still before other zones.
-        let mut untried: VecDeque<_> =
-            core.slow_peers.ranked(core.now.elapsed, others.filter(|replica| view.is_up(*replica)));
-        zones::nearest_first(view, &core.slow_peers, untried.make_contiguous());
+        let mut untried = Vec::from_iter(others.filter(|replica| view.is_up(*replica)));
+        core.peers.sort_for_read(&mut untried, core.now.elapsed);
         let timeout = core.config.timeout(get.timeout_ms);
         let hedge_delay_max = timeout / core.config.hedge_divisor;
-        let late = self.hedge_delay(core, hedge_delay_max);
+        // The read waits for the last of the replicas that it asks at once, and this node is the first.
+        let awaited = untried.get(needed.saturating_sub(2)..).unwrap_or_default();
+        let hedge_delay = self.hedge_delay(core, awaited).min(hedge_delay_max);
         // Reads that only remove expired values are no client traffic.
         core.metrics.gets += u64::from(!matches!(purpose, Purpose::Remove(_)));
         let mut request = GetRequest {
@@ -332,11 +333,11 @@ impl Gets {
             began: core.now.elapsed,
             began_ms: core.now.wall_ms,
             hedge_delay_max,
-            hedge_delay: late,
+            hedge_delay,
             local: Entry::default(),
             unreadable: BTreeSet::new(),
             pending: BTreeSet::new(),
-            untried,
+            untried: untried.into(),
             answers: BTreeMap::new(),
             recovering: BTreeSet::new(),
             values: Values::new(),
@@ -354,14 +355,15 @@ impl Gets {
             fetch_from_next(core, id, &mut request);
         }
         let bytes = request.key.as_bytes().len() as u64;
-        let wake = request.wake_by(core, core.now.elapsed + late);
+        let wake = request.wake_by(core, core.now.elapsed + hedge_delay);
         self.waiting.begin(id, wake, bytes);
         self.advance(core, id, request);
     }
 
-    /// How long a new read waits for a replica before it asks another one as well.
-    fn hedge_delay(&self, core: &Core, hedge_delay_max: Duration) -> Duration {
-        core.pacer.hedge_delay(self.fast.len() + self.waiting.len(), hedge_delay_max)
+    /// How long a new read waits for the first of these replicas before it asks another one as well.
+    #[inline]
+    fn hedge_delay(&self, core: &Core, replicas: &[MemberNumber]) -> Duration {
+        core.peers.hedge_delay(replicas, Timed::Fetch, self.fast.len() + self.waiting.len())
     }
 
     /// Handles a replica's answer.
@@ -387,10 +389,10 @@ impl Gets {
         if get.wants_synced() && core.store.clock(get.slot()).is_within(&clock) {
             get.agreeing.insert(from);
         }
-        // A gap shows that the replica has missed writes. Later reads avoid it for a while, because
+        // A gap shows that the replica has missed writes. Later reads ask it last for a while, because
         // each of its stale answers would cost a repair.
         if clock.has_gap_in(core.store.clock(get.slot())) {
-            core.slow_peers.mark_lagging(from, core.now.elapsed);
+            core.peers.mark_lagging(from, core.now.elapsed);
         }
         let recovering = recovering
             || !core.counts_for_level(
@@ -477,10 +479,10 @@ impl Gets {
         self.advance(core, id, get);
     }
 
-    /// Handles a read's timer, which fires for the deadline, for late replicas and for retries.
+    /// Handles a read's timer, which fires for the deadline, for overdue replicas and for retries.
     pub(super) fn on_timer(&mut self, core: &mut Core, id: u64, mut get: GetRequest) {
         // Later reads ask these replicas last, instead of each waiting for them again.
-        core.slow_peers.mark_late(&get.pending);
+        core.peers.mark_overdue(get.pending.iter().copied());
         if core.now.elapsed >= get.deadline {
             // With nothing left to wait for, `advance` answers with what it has, or fails.
             get.pending.clear();
@@ -496,7 +498,8 @@ impl Gets {
                 read_local(core, &mut get);
             }
             poll_for_floor(core, &mut get);
-            // The hedged read: one more replica is asked, and the late one's answer still counts.
+            // The hedged read: one more replica is asked, and the overdue one's answer still counts.
+            core.metrics.hedges += u64::from(!get.pending.is_empty() && !get.untried.is_empty());
             fetch_from_next(core, id, &mut get);
             get.ask_all_if_late(core, id);
         }
@@ -550,10 +553,10 @@ impl Gets {
                             reply_get(core, &mut get, &joined, (&dots, omitted), source)
                         }
                         ExpiryVerdict::Wait(until) => {
-                            // While the read waits, it still hedges for a late replica.
-                            let late = (!get.pending.is_empty())
+                            // While the read waits, it still hedges for an overdue replica.
+                            let hedge_at = (!get.pending.is_empty())
                                 .then(|| core.now.elapsed + get.hedge_delay);
-                            self.waiting.rearm(id, late.map_or(until, |late| late.min(until)));
+                            self.waiting.rearm(id, hedge_at.map_or(until, |at| at.min(until)));
                             return self.waiting.restore(id, get);
                         }
                         ExpiryVerdict::Fail => {

@@ -46,7 +46,7 @@ impl Gets {
         read_local(core, &mut get);
         let others = get.replica_set.iter().copied().filter(|replica| *replica != view.me);
         get.untried = others.filter(|replica| view.is_up(*replica)).collect();
-        zones::nearest_first(view, &core.slow_peers, get.untried.make_contiguous());
+        core.peers.sort_for_read(get.untried.make_contiguous(), core.now.elapsed);
         for _ in get.counted()..get.needed {
             fetch_from_next(core, id, &mut get);
         }

@@ -99,8 +99,8 @@ impl GetRequest {
         patience.has_asked_other_zones = true;
         patience.ask_all_at = now + Patience::before_asking_all(length);
         patience.ends_at = now + length;
-        let ranked: Vec<_> = core.slow_peers.ranked(now, patience.other_zones.iter().copied());
-        self.untried.extend(ranked);
+        core.peers.sort_for_read(&mut patience.other_zones, now);
+        self.untried.extend(&patience.other_zones);
         fetch_from_next(core, id, self);
         true
     }

@@ -210,6 +210,17 @@ impl PutRequest {
 }
 
 impl Puts {
+    /// Adds the routed writes of this node's clients on the slow path to the client routes.
+    pub(super) fn record_routes(&self, core: &mut Core) {
+        for id in self.waiting.ids(|put| put.options.routed) {
+            if let Some(PutRequest { reply_to: Some(ReplyTo::Client(origin)), token, .. }) =
+                self.waiting.get(id)
+            {
+                core.client_routes.begin(*origin, *token, core.me());
+            }
+        }
+    }
+
     /// Makes a new write, or resends `earlier`, the delta of an earlier attempt.
     pub(super) fn write(
         &mut self,

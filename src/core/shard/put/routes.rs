@@ -128,7 +128,7 @@ impl Routes {
             }
             if leg.due <= now {
                 if leg.stage == Stage::Crossing {
-                    relays.mark_late(leg.relay);
+                    relays.mark_overdue(leg.relay);
                 }
                 (leg.stage, leg.due) = (Stage::Resent, hint_at);
                 overdue.push(leg.recipient);

@@ -1,4 +1,4 @@
-//! Zones: which members count for a local request, and which are asked first.
+//! Zones: which members count for a local request.
 //!
 //! A local request applies its level to the replicas in its coordinator's zone. Any other request
 //! applies it to the whole replica set, and only prefers the own zone.
@@ -10,7 +10,6 @@ use ringdove_protocol::ring::{MemberNumber, Slot, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{FailureReason, Level, Options, literal};
 
-use crate::shard::flow_control::slow_peers::SlowPeers;
 use crate::shard::quorum;
 
 /// Whether a member's answer may count for a request that this node coordinates.
@@ -53,16 +52,4 @@ pub(in crate::shard) fn replicas_needed(
     }
     let zone = view.zone_of(view.me).unwrap_or_default().to_owned();
     Err(literal::TooFewReplicasInZone { zone, level, needed, replicas }.build())
-}
-
-/// Moves the members of this node's zone to the front, and otherwise keeps the order. Without a
-/// member of another zone among them, nothing changes.
-pub(in crate::shard) fn nearest_first(
-    view: &View,
-    slow_peers: &SlowPeers,
-    members: &mut [MemberNumber],
-) {
-    if members.iter().any(|member| !view.is_near(*member)) {
-        members.sort_by_key(|member| slow_peers.distance(*member, !view.is_near(*member)));
-    }
 }

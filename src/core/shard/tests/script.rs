@@ -37,6 +37,7 @@
 //! split "1,2" "3,4,5" · suspect n1 n2 · up · stop n1 · start n1 · crash n1 · heal
 //! resume n1                        restarts with the actor ID that the process began with
 //! return n1                        starts a stopped node, which takes its keys back with a handover
+//! slow n1 · well n1                begins and ends the verdict that the node is slow
 //! clock n1 behind=MS               sets the node's wall clock back
 //!
 //! hold-fsync n1 · fsync n1         holds the node's fsyncs back; lets them complete
@@ -509,6 +510,7 @@ impl ScriptRunner {
             "fail-fsync" => cluster.disk(args.node(0)?).fail_next(DiskCall::Sync),
             "break" => cluster.break_lane(args.node(0)?, args.node(1)?),
             "suspect" => cluster.suspect(args.node(0)?, args.node(1)?),
+            "slow" | "well" => cluster.set_slow(args.node(0)?, name == "slow"),
             "stop" => cluster.stop(args.node(0)?),
             "start" => cluster.start(args.node(0)?),
             "return" => {

@@ -128,7 +128,7 @@ impl World {
                 is_retired: false,
                 is_avoided: false,
                 slow: Vec::new(),
-                late: Vec::new(),
+                silent: Vec::new(),
                 peers,
             };
             for shard in 0..self.machines[node].shards.len() {

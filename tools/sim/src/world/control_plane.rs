@@ -164,7 +164,7 @@ impl World {
             newly_down.extend((std::mem::replace(was_up, is_up) && !is_up).then_some(*member));
         }
         it.is_avoided = view.is_avoided;
-        it.late.clone_from(&view.late);
+        it.silent.clone_from(&view.silent);
         if it.answers() {
             self.publish_view(node);
             for member in newly_down {

@@ -349,7 +349,7 @@ fn nothing_is_published_while_members_may_be_of_an_older_release() {
         is_retired: false,
         is_avoided: false,
         slow: Vec::new(),
-        late: Vec::new(),
+        silent: Vec::new(),
         peers: Default::default(),
     };
     session.set_view(Some(&view(old.clone())));

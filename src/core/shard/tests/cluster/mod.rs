@@ -100,6 +100,8 @@ pub(in crate::shard) struct Cluster {
     pub(in crate::shard) full: BTreeSet<u16>,
     /// Nodes that take their keys back with a handover when they start.
     pub(in crate::shard) returning: BTreeSet<u16>,
+    /// The members that all views call slow.
+    slow: BTreeSet<u16>,
     /// How often each node was started. The count serves as the actor nonce, so that traces are
     /// readable.
     start_counts: BTreeMap<u16, u64>,
@@ -168,6 +170,7 @@ impl Cluster {
             behind: BTreeMap::new(),
             full: BTreeSet::new(),
             returning: BTreeSet::new(),
+            slow: BTreeSet::new(),
             start_counts: BTreeMap::new(),
             hosts: BTreeMap::new(),
             down: BTreeSet::new(),
@@ -343,10 +346,17 @@ impl Cluster {
             memory_rollbacks: self.memory_rollbacks.get(&node).copied().unwrap_or(0),
             is_retired: false,
             is_avoided: false,
-            slow: Vec::new(),
-            late: Vec::new(),
+            slow: self.slow.iter().copied().map(MemberNumber).collect(),
+            silent: Vec::new(),
             peers: others.map(peer).collect(),
         }
+    }
+
+    /// Begins or ends the verdict that a node is slow.
+    pub(in crate::shard) fn set_slow(&mut self, node: u16, is_slow: bool) {
+        self.slow.retain(|other| *other != node);
+        self.slow.extend(is_slow.then_some(node));
+        self.publish_views();
     }
 
     fn publish_views(&mut self) {
