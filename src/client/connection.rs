@@ -2,8 +2,8 @@
 //!
 //! Requests are encoded into one outbox, which a writer task sends in as few writes as it can. A
 //! reader task hands each reply to its request, which it finds by request ID in a *request waiting
-//! list*. A third task, the sweeper, times requests out, and sleeps while none is waiting. There is
-//! no task per request.
+//! list*. A third task, the sweeper, times requests out, reports overdue reads, and sleeps while none
+//! is waiting. There is no task or timer per request.
 //!
 //! A frozen node, or a network that drops every packet, does not break a TCP connection. So a
 //! connection on which a request has timed out counts as silent: it takes no further requests, but
@@ -17,7 +17,7 @@
 use std::future::{Future, poll_fn};
 use std::net::Shutdown;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
@@ -34,6 +34,7 @@ use ringdove_protocol::wire::{
 
 use super::dial::DialedConnection;
 use super::heartbeat::{Heartbeat, Step};
+use super::latency::{Estimate, Latency, hedge_delay_min};
 use super::permits::{Permit, Permits};
 
 /// The limit of requests in flight on one connection. A node serves no more than this per
@@ -44,10 +45,13 @@ const IN_FLIGHT_MAX: usize = 256;
 const IN_FLIGHT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The size of one read from the socket.
 const READ_BYTES: usize = 64 * 1024;
-/// How often the sweeper looks for requests that have timed out, while any request is waiting.
-const SWEEP_INTERVAL: Duration = Duration::from_millis(50);
+/// The longest time between two looks of the sweeper, while any request is waiting.
+const SWEEP_INTERVAL_MAX: Duration = Duration::from_millis(50);
 /// The same for a connection of waits, which nearly always has a request in flight.
 const WAIT_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// With a steady latency above this, it is worth a trial whether another node is faster.
+const TRIAL_LATENCY: Duration = Duration::from_millis(40);
 
 /// A timeout makes the client leave its node, which only the program's own requests should.
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -62,6 +66,17 @@ pub(super) enum Carries {
     Waits,
 }
 
+/// What the duration of a request says about its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Timing {
+    /// Little, because it also depends on the request's size or on particular other nodes.
+    Irregular,
+    /// It is a sample of the node's latency.
+    Regular,
+    /// The same, and the request yields [`NoReply::Overdue`] once if it takes much longer than usual.
+    Hedged,
+}
+
 /// Why a request that was sent has no reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum NoReply {
@@ -70,6 +85,9 @@ pub(super) enum NoReply {
     /// The node sent no bytes at all between the request and [`Deadlines::silence`]. The request
     /// may still be answered, so it can be awaited again.
     Silent,
+    /// A request with [`Timing::Hedged`] takes much longer than usual. It can be awaited again, and the
+    /// connection stays usable.
+    Overdue,
     /// The connection ended.
     Broken(String),
     /// The node violated the protocol, and the connection was closed.
@@ -113,6 +131,7 @@ pub(super) struct Deadlines {
     pub needs_live_node: bool,
     /// Whether the request is sent even if [`IN_FLIGHT_MAX`] others are in flight.
     pub exceeds_limit: bool,
+    pub timing: Timing,
 }
 
 #[derive(Debug)]
@@ -125,6 +144,8 @@ struct Shared {
     reads: AtomicU64,
     /// The highest epoch of the ring that a reply has named.
     epoch: AtomicU32,
+    /// Whether [`State::overall_latency`] is steadily above [`TRIAL_LATENCY`].
+    seems_slow: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -139,8 +160,13 @@ struct State {
     broken: Option<NoReply>,
     /// Whether a request has timed out, or the node has sent nothing for too long.
     silent: bool,
-    /// When the first request was sent since the node was last heard from.
-    unanswered_since: Option<Instant>,
+    /// Whether the client has left the node because of a failure.
+    is_abandoned: bool,
+    /// The latency of heartbeats and of the requests that are not [`Timing::Irregular`].
+    latency: Latency,
+    /// The latency of all requests. A client may send only irregular ones, and must still get to try
+    /// another node.
+    overall_latency: Latency,
     /// `None` if the client has no other node to go to.
     heartbeat: Option<Heartbeat>,
 }
@@ -152,6 +178,10 @@ struct WaitingRequest {
     reads: u64,
     /// The size of the request's frame, until it is answered.
     bytes: usize,
+    /// When the request becomes overdue, if it is hedged and has not yet.
+    hedge_at: Option<Instant>,
+    /// Whether it has, and its future has not reported that yet.
+    is_overdue: bool,
     progress: Progress,
 }
 
@@ -180,6 +210,13 @@ impl State {
         self.unanswered_bytes -= bytes;
         if was_full { std::mem::take(&mut self.blocked_senders) } else { Vec::new() }
     }
+
+    fn send_heartbeat(&mut self, protocol: u16, now: Instant) {
+        wire::encode_for(protocol, &Frame::heartbeat(), &mut self.outbox)
+            .expect("a heartbeat fits into a frame");
+        // They keep the estimate of a node current that gets no requests because it is slow.
+        self.latency.on_sent(HEARTBEAT_ID, self.waiting.len(), now);
+    }
 }
 
 impl Shared {
@@ -196,15 +233,19 @@ impl Shared {
         blocked.into_iter().for_each(Waker::wake);
     }
 
-    /// Times out the requests whose deadline has passed. Returns whether any request is still
-    /// waiting.
-    fn expire(&self, now: Instant) -> bool {
+    /// Times out the requests whose deadline has passed, and wakes the overdue ones. Returns how many
+    /// requests are still waiting.
+    fn expire(&self, now: Instant) -> usize {
         let reads = self.reads.load(Ordering::Relaxed);
         let mut state = self.state();
         let State { waiting, silent, blocked_senders: blocked, .. } = &mut *state;
         let mut wakers = Vec::new();
         for waiting in waiting.values_mut() {
             let Progress::Sent(waker) = &mut waiting.progress else { continue };
+            if waiting.hedge_at.take_if(|at| *at <= now).is_some() {
+                waiting.is_overdue = true;
+                wakers.extend(waker.take());
+            }
             let nothing_read = waiting.reads == reads;
             let progress = if waiting.deadlines.reply <= now {
                 Progress::TimedOut
@@ -222,20 +263,20 @@ impl Shared {
             wakers.append(blocked);
             self.permits.close();
         }
-        let (any, ends_waits) = (!waiting.is_empty(), *silent && self.carries == Carries::Waits);
+        let count = waiting.len();
+        let ends_waits = *silent && self.carries == Carries::Waits;
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
         if ends_waits {
             self.fail_all(NoReply::Broken("the node has stopped answering".to_owned()));
         }
-        any
+        count
     }
 
     /// Notes that bytes have arrived, and wakes the writes that waited for a sign of life.
-    fn on_heard(&self) {
+    fn on_heard(&self, now: Instant) {
         let mut state = self.state();
-        state.unanswered_since = None;
-        if state.heartbeat.as_mut().is_some_and(|heartbeat| heartbeat.on_heard(Instant::now())) {
+        if state.heartbeat.as_mut().is_some_and(|heartbeat| heartbeat.on_heard(now)) {
             let blocked = std::mem::take(&mut state.blocked_senders);
             drop(state);
             blocked.into_iter().for_each(Waker::wake);
@@ -258,8 +299,7 @@ impl Shared {
         let step = heartbeat.step(now, bytes);
         match step {
             Step::Wait(_) => {}
-            Step::Send => wire::encode_for(protocol, &Frame::heartbeat(), &mut state.outbox)
-                .expect("a heartbeat fits into a frame"),
+            Step::Send => state.send_heartbeat(protocol, now),
             Step::GiveUp => {
                 state.silent = true;
                 // Reads in flight are hedged now.
@@ -294,8 +334,14 @@ impl Connection {
         let DialedConnection { stream, welcome, buffer } = opened;
         let permits = Permits::new(IN_FLIGHT_MAX);
         let state = Mutex::default();
-        let shared =
-            Shared { state, permits, carries, reads: AtomicU64::new(0), epoch: AtomicU32::new(0) };
+        let shared = Shared {
+            state,
+            permits,
+            carries,
+            reads: AtomicU64::new(0),
+            epoch: AtomicU32::new(0),
+            seems_slow: AtomicBool::new(false),
+        };
         let shared = Arc::new(shared);
         let (wake_writer, written) = async_channel::bounded(1);
         let (wake_sweeper, swept) = async_channel::bounded(1);
@@ -330,8 +376,13 @@ impl Connection {
         let message = Request::Question(question);
         let mut frame = Frame { slot: token.slot(), epoch: Epoch(0), request: 0, token, message };
         let reply = Instant::now() + BACKGROUND_TIMEOUT;
-        let deadlines =
-            Deadlines { reply, silence: None, needs_live_node: false, exceeds_limit: false };
+        let deadlines = Deadlines {
+            reply,
+            silence: None,
+            needs_live_node: false,
+            exceeds_limit: false,
+            timing: Timing::Irregular,
+        };
         self.send(&mut frame, deadlines).await.ok()?.await.ok()
     }
 
@@ -340,9 +391,38 @@ impl Connection {
         self.shared.state().is_usable()
     }
 
-    /// Whether the node has sent nothing for so long since it was given a request.
-    pub(super) fn is_silent_for(&self, time: Duration) -> bool {
-        self.shared.state().unanswered_since.is_some_and(|since| since.elapsed() >= time)
+    /// Records that the client has left the node because of a failure.
+    pub(super) fn abandon(&self) {
+        self.shared.state().is_abandoned = true;
+    }
+
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.shared.state().is_abandoned
+    }
+
+    /// How promptly the node answers.
+    pub(super) fn estimate(&self, now: Instant) -> Estimate {
+        self.shared.state().latency.estimate(now)
+    }
+
+    /// See [`Latency::steady`].
+    pub(super) fn steady_latency(&self) -> Duration {
+        self.shared.state().latency.steady()
+    }
+
+    /// Whether requests have taken long again and again. The node need not be the cause.
+    pub(super) fn seems_slow(&self) -> bool {
+        self.shared.seems_slow.load(Ordering::Relaxed)
+    }
+
+    /// Sends a heartbeat to measure the latency, unless a measurement is in progress.
+    pub(super) fn probe(&self) {
+        let mut state = self.shared.state();
+        if state.is_usable() && !state.latency.is_timing() {
+            state.send_heartbeat(self.welcome.protocol, Instant::now());
+            drop(state);
+            let _ = self.wake_writer.try_send(());
+        }
     }
 
     /// The highest epoch of the ring that the node's replies have named.
@@ -384,13 +464,22 @@ impl Connection {
         let writer_sleeps = unsent == 0;
         wire::encode_for(self.welcome.protocol, frame, &mut state.outbox)
             .map_err(SendError::Encode)?;
-        let sweeper_sleeps = state.waiting.is_empty();
+        let in_flight = state.waiting.len();
+        let sweeper_sleeps = in_flight == 0;
         let reads = self.shared.reads.load(Ordering::Relaxed);
         let bytes = state.outbox.len() - unsent;
-        let waiting = WaitingRequest { deadlines, reads, bytes, progress: Progress::Sent(None) };
+        let now = Instant::now();
+        state.overall_latency.on_sent(frame.request, in_flight, now);
+        if deadlines.timing != Timing::Irregular {
+            state.latency.on_sent(frame.request, in_flight, now);
+        }
+        let is_hedged = deadlines.timing == Timing::Hedged;
+        let hedge_at = is_hedged.then(|| now + state.latency.hedge_delay(in_flight));
+        let progress = Progress::Sent(None);
+        let waiting =
+            WaitingRequest { deadlines, reads, bytes, hedge_at, is_overdue: false, progress };
         state.waiting.insert(frame.request, waiting);
         state.unanswered_bytes += bytes;
-        state.unanswered_since.get_or_insert_with(Instant::now);
         drop(state);
         // A full channel means that the task has a wake-up pending already.
         if writer_sleeps {
@@ -460,6 +549,10 @@ impl Future for SentRequest {
             }
             Progress::Sent(_) => match broken {
                 Some(lost) => Poll::Ready(Err(lost.clone())),
+                None if std::mem::take(&mut waiting.is_overdue) => {
+                    waiting.progress = Progress::Sent(None);
+                    Poll::Ready(Err(NoReply::Overdue))
+                }
                 None => {
                     waiting.progress = Progress::Sent(Some(context.waker().clone()));
                     Poll::Pending
@@ -519,8 +612,9 @@ async fn read(
     shared: Arc<Shared>,
 ) {
     let mut chunk = vec![0; READ_BYTES];
+    let mut heard_at = Instant::now();
     let why = loop {
-        if let Err(error) = deliver(&mut buffer, &shared) {
+        if let Err(error) = deliver(&mut buffer, &shared, heard_at) {
             break NoReply::Protocol(error.to_string());
         }
         match stream.read(&mut chunk).await {
@@ -531,7 +625,8 @@ async fn read(
                 if !is_only_heartbeat(&buffer) {
                     shared.reads.fetch_add(1, Ordering::Relaxed);
                 }
-                shared.on_heard();
+                heard_at = Instant::now();
+                shared.on_heard(heard_at);
             }
             Err(error) => break NoReply::Broken(format!("the connection broke: {error}")),
         }
@@ -546,10 +641,18 @@ fn is_only_heartbeat(bytes: &[u8]) -> bool {
     header.is_some_and(|it| it.request == HEARTBEAT_ID && bytes.len() <= it.frame_bytes())
 }
 
-fn deliver(buffer: &mut BytesMut, shared: &Shared) -> Result<(), WireError> {
+fn deliver(buffer: &mut BytesMut, shared: &Shared, now: Instant) -> Result<(), WireError> {
+    let mut unread = buffer.len();
     while let Some(frame) = Frame::<Response>::split(buffer)? {
+        let bytes = unread - buffer.len();
+        unread = buffer.len();
         shared.epoch.fetch_max(frame.epoch.0, Ordering::Relaxed);
         let mut state = shared.state();
+        state.latency.on_answered(frame.request, bytes, now);
+        if state.overall_latency.on_answered(frame.request, bytes, now) {
+            let seems_slow = state.overall_latency.steady() > TRIAL_LATENCY;
+            shared.seems_slow.store(seems_slow, Ordering::Relaxed);
+        }
         // The caller may have dropped the request. Then the reply is dropped, too.
         let Some(waiting) = state.waiting.get_mut(&frame.request) else { continue };
         let waker = match &mut waiting.progress {
@@ -569,14 +672,16 @@ fn deliver(buffer: &mut BytesMut, shared: &Shared) -> Result<(), WireError> {
 
 /// The sweeper task: times requests out, and sleeps while none is waiting.
 async fn sweep(shared: Arc<Shared>, woken: Receiver<()>) {
-    let interval = match shared.carries {
-        Carries::Requests => SWEEP_INTERVAL,
+    let interval = |waiting| match shared.carries {
+        // A longer list is looked through less often, as its reads are hedged later.
+        Carries::Requests => hedge_delay_min(waiting).min(SWEEP_INTERVAL_MAX),
         Carries::Waits => WAIT_SWEEP_INTERVAL,
     };
     while woken.recv().await.is_ok() {
-        rt::sleep(interval).await;
-        while shared.expire(Instant::now()) {
-            rt::sleep(interval).await;
+        let mut waiting = 1;
+        while waiting > 0 {
+            rt::sleep(interval(waiting)).await;
+            waiting = shared.expire(Instant::now());
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The first attempt of a request that goes straight to a replica of its key.
+//! The first attempt of a request that goes straight to a replica of its key, and the hedge of such a
+//! read.
 //!
 //! Invariant: a request goes on to the endpoint only if the replica has done nothing with it, or if
 //! it is a read. The endpoint then tries all replicas, and its hints, as it does without routing.
@@ -6,11 +7,14 @@
 
 use std::ops::ControlFlow;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Instant;
 
+use futures_lite::{FutureExt, future};
+
 use super::checks::check_protocol;
-use super::connection::{NoReply, SentRequest};
-use super::pool::Route;
+use super::connection::{NoReply, SentRequest, Timing};
+use super::pool::{Pool, Route};
 use super::retry_policy::{RetryPolicy, cap_timeout, within};
 use ringdove_protocol::wire::{FailureCode, Frame, Request, Response, SideEffect};
 
@@ -19,11 +23,15 @@ pub(super) async fn send(
     route: &Route,
     frame: &mut Frame<Request>,
     policy: &RetryPolicy,
-    (deadline, may_hedge): (Instant, bool),
+    (deadline, reports_silence): (Instant, bool),
 ) -> Option<SentRequest> {
     let replica = route.replica()?;
     check_protocol(&frame.message, &replica.welcome).ok()?;
-    let sending = pin!(replica.send(frame, policy.deadlines(deadline, may_hedge)));
+    let mut deadlines = policy.deadlines(deadline, reports_silence);
+    if policy.timing == Timing::Regular && policy.side_effect == SideEffect::None {
+        deadlines.timing = Timing::Hedged;
+    }
+    let sending = pin!(replica.send(frame, deadlines));
     within(deadline, sending).await.ok()?.ok()
 }
 
@@ -31,13 +39,24 @@ pub(super) async fn send(
 /// take the request instead, its timeout is cut to the time that is left. A read whose replica is
 /// silent may then still be answered there.
 pub(super) async fn finish(
+    pool: &Arc<Pool>,
     route: &Route,
     mut sent: SentRequest,
     frame: &mut Frame<Request>,
     policy: &RetryPolicy,
     deadline: Instant,
 ) -> ControlFlow<Result<Response, NoReply>, Option<SentRequest>> {
-    let ended = (&mut sent).await;
+    let mut ended = (&mut sent).await;
+    if matches!(ended, Err(NoReply::Overdue)) {
+        let hedging = async {
+            match hedge(pool, route, frame, policy, deadline).await {
+                Some(response) => Ok(response),
+                None => future::pending().await,
+            }
+        };
+        // Boxed, because this is rare and its future is large.
+        ended = (&mut sent).or(Box::pin(hedging)).await;
+    }
     let (is_untaken, is_unwell) = match &ended {
         Ok(Response::Failure(reason)) => match reason.code() {
             FailureCode::NotReady | FailureCode::ReadOnly | FailureCode::DiskFull => (true, true),
@@ -52,7 +71,7 @@ pub(super) async fn finish(
         },
         Ok(_) => return ControlFlow::Break(ended),
         Err(NoReply::TimedOut) => (false, true),
-        Err(NoReply::Silent | NoReply::Broken(_) | NoReply::Protocol(_)) => {
+        Err(NoReply::Silent | NoReply::Overdue | NoReply::Broken(_) | NoReply::Protocol(_)) => {
             (policy.side_effect == SideEffect::None, true)
         }
     };
@@ -65,4 +84,21 @@ pub(super) async fn finish(
     }
     cap_timeout(&mut frame.message, left);
     ControlFlow::Continue(matches!(ended, Err(NoReply::Silent)).then_some(sent))
+}
+
+/// Sends an overdue read to the next best node. `None` unless that serves it, so that the first
+/// attempt decides about every failure.
+async fn hedge(
+    pool: &Arc<Pool>,
+    route: &Route,
+    frame: &mut Frame<Request>,
+    policy: &RetryPolicy,
+    deadline: Instant,
+) -> Option<Response> {
+    let left = deadline.checked_duration_since(Instant::now() + policy.grace())?;
+    let other = pool.hedge(route)?;
+    check_protocol(&frame.message, &other.welcome).ok()?;
+    cap_timeout(&mut frame.message, left);
+    let sent = other.send(frame, policy.deadlines(deadline, false)).await.ok()?;
+    sent.await.ok().filter(|response| !matches!(response, Response::Failure(_)))
 }

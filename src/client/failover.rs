@@ -1,5 +1,5 @@
-//! Failover and failback: the order in which a client tries its endpoints, and when it returns to
-//! the first one.
+//! Failover and failback: the order in which a client tries its endpoints, when it looks for a faster
+//! one, and when it returns to the first one.
 //!
 //! The first endpoint is preferred. A client that has to leave it tries the others, starting at a
 //! random one, and fails back after a random delay. So the clients of a failed node spread over the
@@ -18,6 +18,9 @@ pub(super) const PREFERRED_ENDPOINT: usize = 0;
 const FAILBACK_DELAY_MIN: Duration = Duration::from_secs(30);
 /// The limit of that average, which doubles each time the preferred endpoint fails again soon.
 const FAILBACK_DELAY_MAX: Duration = Duration::from_secs(480);
+/// The average time from a trial of a slow endpoint to the next. It doubles with each further one, up
+/// to [`FAILBACK_DELAY_MAX`], so that a client which is slow everywhere comes to rest.
+const TRIAL_DELAY_MIN: Duration = Duration::from_secs(20);
 
 /// What a client remembers about its endpoints.
 #[derive(Debug)]
@@ -32,6 +35,11 @@ pub(super) struct FailoverOrder {
     failback_delay: Duration,
     /// Since when the preferred endpoint has been in use.
     preferred_since: Option<Instant>,
+    /// Whether the client has left the preferred endpoint because it was slow.
+    was_preferred_slow: bool,
+    /// The earliest time for the next trial.
+    trial_at: Option<Instant>,
+    trial_delay: Duration,
 }
 
 impl FailoverOrder {
@@ -43,6 +51,9 @@ impl FailoverOrder {
             failback_at: None,
             failback_delay: FAILBACK_DELAY_MIN,
             preferred_since: None,
+            was_preferred_slow: false,
+            trial_at: None,
+            trial_delay: TRIAL_DELAY_MIN,
         }
     }
 
@@ -83,6 +94,7 @@ impl FailoverOrder {
         self.has_connected = true;
         if at == PREFERRED_ENDPOINT {
             (self.preferred_since, self.failback_at) = (Some(now), None);
+            self.was_preferred_slow = false;
         } else if self.failback_at.is_none() {
             self.failback_at = Some(now + self.jittered_delay(random));
         }
@@ -105,6 +117,30 @@ impl FailoverOrder {
         }
     }
 
+    /// Records that the client leaves the endpoint in use for a faster one.
+    pub(super) fn on_left_slow(&mut self, at: usize) {
+        self.failed[at] = true;
+        self.was_preferred_slow |= at == PREFERRED_ENDPOINT;
+    }
+
+    pub(super) fn was_preferred_slow(&self) -> bool {
+        self.was_preferred_slow
+    }
+
+    /// Whether an endpoint that seems slow may be compared with another now. After `true`, the next
+    /// trial is put off.
+    pub(super) fn should_try_another(&mut self, now: Instant, random: f64) -> bool {
+        self.trial_delay = match self.trial_at {
+            Some(at) if now < at => return false,
+            Some(at) if now < at + FAILBACK_DELAY_MAX => {
+                FAILBACK_DELAY_MAX.min(self.trial_delay * 2)
+            }
+            Some(_) | None => TRIAL_DELAY_MIN,
+        };
+        self.trial_at = Some(now + self.trial_delay.mul_f64(0.5 + random));
+        true
+    }
+
     /// Whether it is time to try the preferred endpoint again. After `true`, the next attempt is
     /// scheduled.
     pub(super) fn should_fail_back(&mut self, now: Instant, random: f64) -> bool {
@@ -122,7 +158,9 @@ impl FailoverOrder {
 
     /// A delay between 0.5 and 1.5 times the average. `random` is between 0 and 1.
     fn jittered_delay(&self, random: f64) -> Duration {
-        self.failback_delay.mul_f64(0.5 + random)
+        // A node may be slow only every other minute, which one trial cannot see.
+        let delay = if self.was_preferred_slow { FAILBACK_DELAY_MAX } else { self.failback_delay };
+        delay.mul_f64(0.5 + random)
     }
 }
 
@@ -157,6 +195,30 @@ mod tests {
         assert_eq!(failover.order(1, has_member), [1, 4, 0, 5, 2], "clients spread over them");
         [1, 2].into_iter().for_each(|at| failover.on_dial(at));
         assert_eq!(failover.order(0, has_member), [4, 0, 1, 5, 2]);
+    }
+
+    #[test]
+    fn trials_become_rare_while_every_endpoint_seems_slow() {
+        let start = Instant::now();
+        let mut failover = FailoverOrder::new(2);
+        let mut is_due =
+            |at: &u64| failover.should_try_another(start + Duration::from_secs(*at), 0.5);
+        let trials = Vec::from_iter((0..1_600).chain(3_000..3_030).filter(&mut is_due));
+        assert_eq!(trials, [0, 20, 60, 140, 300, 620, 1_100, 1_580, 3_000, 3_020]);
+    }
+
+    #[test]
+    fn a_client_returns_late_to_an_endpoint_that_was_slow() {
+        let start = Instant::now();
+        let mut failover = FailoverOrder::new(2);
+        failover.on_connected(0, start, 0.5);
+        failover.on_left_slow(0);
+        failover.on_connected(1, start, 0.5);
+        let due = start + FAILBACK_DELAY_MAX;
+        assert!(!failover.should_fail_back(due - FAILBACK_DELAY_MIN, 0.5));
+        assert!(failover.should_fail_back(due, 0.5) && failover.was_preferred_slow());
+        failover.on_connected(0, due, 0.5);
+        assert!(!failover.was_preferred_slow());
     }
 
     #[test]

@@ -98,8 +98,13 @@
 //! and collections, changes of a TTL and serial operations may still take a hop, to the preferred
 //! replica of their key.
 //!
+//! The client measures the latency of each connection, and passes over a replica that is clearly
+//! slower than another. A read for which its replica takes much longer than usual is *hedged*: it is
+//! sent to the next best node as well. A write is never hedged, and a request follows the writes in
+//! flight for its key.
+//!
 //! A request goes to the connected node instead if no such replica is up, accepts a connection at
-//! the address that `ringdove members` shows, and answers promptly. So does a request that a
+//! the address that `ringdove members` shows, and keeps up with that node. So does a request that a
 //! replica has refused. [`Client::endpoints_only`] turns routing off.
 //!
 //! # Failover
@@ -120,7 +125,7 @@
 //! A request that a node refuses because it is not ready is retried until its timeout. A write that
 //! a node refuses because its disk is full or has failed is retried at another node.
 //!
-//! A client that knows several nodes does two more things:
+//! A client that knows several nodes does three more things:
 //!
 //! - A request that a node refuses for lack of replicas is retried once at each other endpoint,
 //!   because that node may be cut off. The client stays with the node that serves it. If none does,
@@ -129,6 +134,10 @@
 //!   for the answer. Without an answer in another second, they go to another node. After half a
 //!   minute without requests, heartbeats are 15 seconds apart. All these times grow with a
 //!   [`ClientOptions::connect_timeout`] above its default.
+//! - When requests take over 40 ms again and again, the client compares its node with another one in
+//!   the same zone, by heartbeats, and moves there if its own is steadily three times as slow. No
+//!   request fails or is repeated because of that. It returns to a first endpoint that was slow after
+//!   about eight minutes, if that has recovered.
 //!
 //! # Typed errors
 //!
@@ -167,6 +176,7 @@ mod heartbeat;
 mod history;
 mod invalid;
 mod keys;
+mod latency;
 mod lease;
 mod permits;
 mod policies;

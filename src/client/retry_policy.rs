@@ -9,19 +9,21 @@ use std::time::{Duration, Instant};
 use futures_lite::future;
 use ringdove_io::rt;
 use ringdove_protocol::timeouts::TimeoutFactor;
-use ringdove_protocol::wire::{Answer, Outcome, Request, Response, SideEffect};
+use ringdove_protocol::wire::{
+    Action, Answer, Level, Outcome, Request, RequestSpec, Response, SideEffect,
+};
 
-use super::connection::{Deadlines, NoReply};
+use super::connection::{Deadlines, NoReply, Timing};
 use super::error::{RequestError, Unknown};
+use super::latency::TIMED_BYTES_MAX;
 use super::response::PutResponse;
 
 /// The client waits this much longer than the timeout that it gives the node, so that the node's
 /// own report of a timeout can arrive.
 const TIMEOUT_GRACE: Duration = Duration::from_millis(500);
 
-/// The shortest silence of a node after which a read is hedged, that is, sent to another node as
-/// well.
-const HEDGE_DELAY_MIN: Duration = Duration::from_secs(1);
+/// The shortest silence after which a node is given up, and its reads are sent to another node as well.
+const SILENCE_MIN: Duration = Duration::from_secs(1);
 
 /// How long the client waits at least for the outcome of a ring change. A node waits up to 20
 /// seconds for that outcome, because it may have to wait for the next leader. When nothing can be
@@ -39,6 +41,8 @@ pub(super) struct RetryPolicy {
     pub(super) wait: Option<Duration>,
     /// See [`Deadlines::exceeds_limit`].
     pub(super) exceeds_limit: bool,
+    /// See [`timing_of`].
+    pub(super) timing: Timing,
 }
 
 impl RetryPolicy {
@@ -70,9 +74,10 @@ impl RetryPolicy {
             reply: deadline.max(now + self.min_timeout()),
             // Silence is what a wait for a change expects.
             silence: (elsewhere && self.side_effect == SideEffect::None && self.wait.is_none())
-                .then(|| now + half.max(HEDGE_DELAY_MIN)),
+                .then(|| now + half.max(SILENCE_MIN)),
             needs_live_node: self.side_effect != SideEffect::None,
             exceeds_limit: self.exceeds_limit,
+            timing: self.timing,
         }
     }
 
@@ -85,7 +90,7 @@ impl RetryPolicy {
         }
         match self.side_effect {
             SideEffect::None => ended.map_err(|no_reply| match no_reply {
-                NoReply::TimedOut | NoReply::Silent => {
+                NoReply::TimedOut | NoReply::Silent | NoReply::Overdue => {
                     RequestError::Timeout { after: self.timeout() }
                 }
                 NoReply::Broken(why) => RequestError::Broken(why),
@@ -125,13 +130,32 @@ impl RetryPolicy {
     /// Why the outcome of a change is unknown, in English.
     fn describe_no_reply(&self, no_reply: NoReply) -> String {
         match no_reply {
-            NoReply::TimedOut | NoReply::Silent => {
+            NoReply::TimedOut | NoReply::Silent | NoReply::Overdue => {
                 format!("no answer within {:?}", self.timeout().max(self.min_timeout()))
             }
             NoReply::Broken(why) => why,
             NoReply::Protocol(why) => format!("the node broke the protocol: {why}"),
         }
     }
+}
+
+/// Regular are the small reads and plain writes that any replica serves without waiting for a
+/// particular other one.
+pub(super) fn timing_of(request: &Request, spec: &RequestSpec<'_>) -> Timing {
+    let is_plain = match request {
+        Request::Get(_) | Request::Put(_) => true,
+        Request::Operation(operation) => match &operation.action {
+            Action::Commands(commands) => !commands.is_serial && !commands.writes(),
+            Action::Renew(_) | Action::Watch(_) => false,
+        },
+        Request::Question(_) | Request::Cluster(_) => false,
+    };
+    let is_regular = is_plain
+        && spec.bytes <= TIMED_BYTES_MAX
+        && spec.keyed().is_some_and(|it| {
+            !it.key.is_serial() && !matches!(it.level, Level::All | Level::Count(3..))
+        });
+    if is_regular { Timing::Regular } else { Timing::Irregular }
 }
 
 /// Waits for a future until `deadline`, and starts a timer only if it has to wait.

@@ -24,8 +24,8 @@ use super::connection::{Connection, Deadlines, NoReply, SendError, SentRequest};
 use super::direct;
 use super::error::RequestError;
 use super::invalid::InvalidRequest;
-use super::pool::{Pool, Route};
-use super::retry_policy::{RetryPolicy, cap_timeout, within};
+use super::pool::{Pool, Route, RouteQuery};
+use super::retry_policy::{RetryPolicy, cap_timeout, timing_of, within};
 
 /// The pause before a node that is not ready is asked again.
 const NOT_READY_BACKOFF: Duration = Duration::from_millis(50);
@@ -34,7 +34,7 @@ impl<E: From<RequestError>> Client<E> {
     /// Sends a `Put`, `Get` or `Question` and waits for its reply. Until the request's timeout:
     ///
     /// - A request that a replica has refused, or a read that it does not answer, goes to the
-    ///   endpoint.
+    ///   endpoint. A read for which a replica takes much longer than usual is hedged at another one.
     /// - A read is retried when its connection breaks, and is hedged at another node when its node
     ///   is silent for half of the time.
     /// - A request that a node refused because it is not ready is retried at another node, or at
@@ -58,14 +58,16 @@ impl<E: From<RequestError>> Client<E> {
         if let Some(route) = &route
             && let Some(sent) = direct::send(route, &mut frame, &policy, (deadline, true)).await
         {
-            match direct::finish(route, sent, &mut frame, &policy, deadline).await {
+            match direct::finish(&self.pool, route, sent, &mut frame, &policy, deadline).await {
                 ControlFlow::Break(ended) => return policy.outcome(ended),
                 ControlFlow::Continue(silent) => earlier = silent,
             }
         }
+        let mut chosen = route.as_ref().and_then(Route::endpoint);
         loop {
             let elsewhere = self.pool.len() > 1 && tries > 1;
-            let mut sent = match self.send_by(deadline, &mut frame, &policy, elsewhere).await {
+            let sending = self.send_by(deadline, &mut frame, &policy, elsewhere, chosen.take());
+            let mut sent = match sending.await {
                 Ok(sent) => sent,
                 Err(error) => {
                     let Some(silent) = earlier else { return Err(error) };
@@ -147,8 +149,13 @@ impl<E: From<RequestError>> Client<E> {
     ) -> Option<Result<Response, NoReply>> {
         let has_effect = policy.side_effect != SideEffect::None;
         let reply = deadline + policy.wait.unwrap_or_default();
-        let deadlines =
-            Deadlines { reply, silence: None, needs_live_node: has_effect, exceeds_limit: false };
+        let deadlines = Deadlines {
+            reply,
+            silence: None,
+            needs_live_node: has_effect,
+            exceeds_limit: false,
+            timing: policy.timing,
+        };
         let send_by = deadline - policy.grace();
         let time_left = || send_by.checked_duration_since(Instant::now());
         let mut asked = vec![refusing.endpoint];
@@ -197,16 +204,19 @@ impl<E: From<RequestError>> Client<E> {
                 let client = self.with_error_type::<RequestError>();
                 Stage::AtReplica(Rest(Mutex::new(Box::pin(async move {
                     // The endpoint would have tried the other replicas, too.
-                    match direct::finish(&route, sent, &mut frame, &policy, deadline).await {
+                    match direct::finish(&client.pool, &route, sent, &mut frame, &policy, deadline)
+                        .await
+                    {
                         ControlFlow::Break(ended) => policy.outcome(ended),
                         ControlFlow::Continue(_) => policy.outcome(
-                            client.send_by(deadline, &mut frame, &policy, false).await?.await,
+                            client.send_by(deadline, &mut frame, &policy, false, None).await?.await,
                         ),
                     }
                 }))))
             }
             (_, _route) => {
-                let sent = self.send_by(deadline, &mut frame, &policy, false).await?;
+                let chosen = _route.as_ref().and_then(Route::endpoint);
+                let sent = self.send_by(deadline, &mut frame, &policy, false, chosen).await?;
                 Stage::AtEndpoint { sent, policy, pool: Arc::downgrade(&self.pool), _route }
             }
         };
@@ -215,20 +225,25 @@ impl<E: From<RequestError>> Client<E> {
 
     /// The route of a request for a key. A wait for a change always goes to the endpoint.
     fn route(&self, frame: &Frame<Request>, policy: &RetryPolicy) -> Option<Route> {
-        let may_route = self.is_routed && policy.wait.is_none() && frame.message.keyed().is_some();
-        may_route.then(|| self.pool.route(frame.token))?
+        if policy.wait.is_some() || frame.message.keyed().is_none() {
+            return None;
+        }
+        let is_write = policy.side_effect != SideEffect::None;
+        self.pool.route(RouteQuery { token: frame.token, is_write, is_routed: self.is_routed })
     }
 
     /// Sends a request before the deadline. If it is a read that can be hedged `elsewhere`, a
-    /// silent node is reported early.
+    /// silent node is reported early. The endpoint that its route has `chosen` is tried first, because
+    /// the key's next requests go there even if the client has just moved.
     async fn send_by(
         &self,
         deadline: Instant,
         frame: &mut Frame<Request>,
         policy: &RetryPolicy,
         elsewhere: bool,
+        chosen: Option<&Arc<Connection>>,
     ) -> Result<SentRequest, RequestError> {
-        let sending = pin!(self.send(frame, policy.deadlines(deadline, elsewhere)));
+        let sending = pin!(self.send(frame, policy.deadlines(deadline, elsewhere), chosen));
         let sent = within(deadline, sending).await;
         sent.unwrap_or(Err(RequestError::Timeout { after: policy.timeout() }))
     }
@@ -247,6 +262,7 @@ impl<E: From<RequestError>> Client<E> {
             side_effect: spec.effect,
             wait,
             exceeds_limit: self.exceeds_limit,
+            timing: timing_of(&request, &spec),
         };
         let frame =
             Frame { slot: token.slot(), epoch: Epoch(0), request: 0, token, message: request };
@@ -257,9 +273,13 @@ impl<E: From<RequestError>> Client<E> {
         &self,
         frame: &mut Frame<Request>,
         deadlines: Deadlines,
+        mut chosen: Option<&Arc<Connection>>,
     ) -> Result<SentRequest, RequestError> {
         loop {
-            let connection = self.pool.connection().await?;
+            let connection = match chosen.take() {
+                Some(connection) => Arc::clone(connection),
+                None => self.pool.connection().await?,
+            };
             check_protocol(&frame.message, &connection.welcome)?;
             match connection.send(frame, deadlines).await {
                 Ok(sent) => return Ok(sent),

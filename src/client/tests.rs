@@ -1,12 +1,15 @@
 //! The client against a scripted node, over a real loopback socket: the frames that it sends, and
 //! every way in which a node can fail it.
 
+mod cluster;
 mod errors;
 mod failover;
 mod heartbeats;
 mod node;
 mod refusals;
 mod retries;
+mod slow_endpoints;
+mod slow_replicas;
 mod stable;
 mod ttl;
 

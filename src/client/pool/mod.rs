@@ -1,13 +1,17 @@
 //! Chooses the node for new requests. The client uses one node at a time, and fails over when the
-//! connection breaks, the node stops replying, or another node serves what this one refused.
+//! connection breaks, the node stops replying, or another node serves what this one refused. It also
+//! leaves a node that is steadily slow (`trial`).
 //!
 //! Invariant: one endpoint is in use at a time. Requests in flight on an abandoned connection may
 //! still be answered there. Not here: the order in which endpoints are tried (`failover`), which
 //! spare connections are kept (`spares`), learning further endpoints (`members`), and the connections
 //! to replicas (`replicas`).
 
+mod hedge_budget;
 mod members;
 mod replicas;
+mod route;
+mod trial;
 mod waits;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -27,7 +31,9 @@ use super::spares::Spares;
 use super::staggered::Staggered;
 
 use replicas::Replicas;
-pub(super) use replicas::Route;
+pub(super) use replicas::RouteQuery;
+pub(super) use route::Route;
+use trial::Trial;
 pub(super) use waits::Reservation;
 use waits::WaitPools;
 
@@ -94,6 +100,7 @@ impl Current {
     /// Stops using the connection.
     fn abandon(&mut self) {
         if let Some(connection) = self.connection.take() {
+            connection.abandon();
             self.failover.on_disconnected(connection.endpoint, Instant::now());
         }
     }
@@ -283,7 +290,7 @@ impl Pool {
         rt::spawn(learning).detach();
     }
 
-    /// The connection in use, if it is usable. Starts a failback when one is due.
+    /// The connection in use, if it is usable. Starts a failback or a trial when one is due.
     fn in_use(self: &Arc<Self>) -> Option<Arc<Connection>> {
         let mut current = self.current();
         let connection = current.usable()?;
@@ -292,22 +299,41 @@ impl Pool {
         {
             drop(current);
             self.fail_back();
+        } else if connection.seems_slow()
+            && self.carries == Carries::Requests
+            && current.failover.should_try_another(Instant::now(), rand::random())
+        {
+            drop(current);
+            if self.len() > 1 {
+                self.start_trial(&connection);
+            }
         }
         Some(connection)
     }
 
-    /// Dials the preferred endpoint in the background, and switches to it if its node is serving.
+    /// Dials the preferred endpoint in the background, and switches to it if its node is serving. If the
+    /// client has left it because it was slow, it must also pass a trial.
     fn fail_back(self: &Arc<Self>) {
         let endpoint = self.endpoints().given()[PREFERRED_ENDPOINT].clone();
         let identity = Arc::clone(&self.identity);
         let (limit, pool) = (self.timeouts.dial, Arc::downgrade(self));
+        let was_slow = self.current().failover.was_preferred_slow();
         let returning = async move {
-            let Ok(opened) = dial(&endpoint, &identity, limit).await else { return };
+            let opened = dial(&endpoint, &identity, limit).await.ok();
+            let opened = opened.filter(|it| it.welcome.serving)?;
             // The client may have been dropped by now.
-            if let Some(pool) = pool.upgrade().filter(|_| opened.welcome.serving) {
-                let connection = pool.start(PREFERRED_ENDPOINT, opened);
-                pool.current().install(&connection);
+            let preferred = pool.upgrade()?.start(PREFERRED_ENDPOINT, opened);
+            if was_slow {
+                let in_use = pool.upgrade()?.usable_connection()?;
+                // Without a second connection, the client's own requests count against the node in use.
+                let other = pool.upgrade()?.dial_again(&in_use).await.unwrap_or(in_use);
+                let trial = Trial { suspect: Arc::clone(&preferred), other };
+                if trial.finds_slower(&pool).await? {
+                    return None;
+                }
             }
+            pool.upgrade()?.current().install(&preferred);
+            Some(())
         };
         rt::spawn(returning).detach();
     }

@@ -3,11 +3,9 @@
 //! No request waits for any of this. Members are dialled in the background when a request could
 //! have used them, and until then the endpoint forwards. Outdated routes cost only that hop.
 //!
-//! Invariant: a request goes where the requests in flight for its key have gone, as long as that
-//! connection can be used. So a change of the routes does not let it overtake them. Not here: what
-//! becomes of a request that a replica refuses (`direct`).
+//! Invariant: a request never goes to a replica outside the endpoint's zone. Not here: the order of a
+//! key's requests (`route`), and the comparison of latencies (`latency`).
 
-use std::collections::hash_map::Entry;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
@@ -15,9 +13,11 @@ use ringdove_io::rt;
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::wire::{Answer, FailureReason, Question, Response, RingInfo};
 
+use super::hedge_budget::HedgeBudget;
 use super::{Pool, lock};
 use crate::connection::{Carries, Connection};
 use crate::dial::dial;
+use crate::latency::fastest;
 use crate::routes::Routes;
 
 /// A client fetches the ring after this many requests, so that a short-lived one never does.
@@ -28,9 +28,6 @@ const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(10);
 /// After this time without a request, the routes and their connections are dropped.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// A replica that owes an answer for this long gets no new keys until it sends something. A write
-/// to a frozen node would end as unknown.
-const SILENCE_MAX: Duration = Duration::from_millis(20);
 /// How long a replica is avoided after it has refused a request or a connection. The time doubles
 /// with each further dial that fails.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
@@ -46,7 +43,8 @@ pub(super) struct Replicas {
     /// The link to each node of the routes.
     links: Vec<Link>,
     /// The keys with requests in flight.
-    in_flight: foldhash::HashMap<Token, KeyRequests>,
+    pub(super) in_flight: foldhash::HashMap<Token, KeyRequests>,
+    pub(super) hedges: HedgeBudget,
     /// The requests since the task last looked, or since it has ended.
     requests: u32,
     is_following: bool,
@@ -72,105 +70,108 @@ impl Link {
     }
 }
 
+/// What the route of a request depends on.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RouteQuery {
+    pub token: Token,
+    pub is_write: bool,
+    /// Whether the request may go straight to a replica.
+    pub is_routed: bool,
+}
+
 /// The requests in flight for one key.
 #[derive(Debug, Default)]
-struct KeyRequests {
-    count: u32,
-    /// The node that they went to, or `None` for the endpoint.
-    node: Option<usize>,
+pub(super) struct KeyRequests {
+    pub(super) count: u32,
+    /// How many of them are writes.
+    pub(super) writes: u32,
+    /// How many writes there have been since the key had no request in flight.
+    pub(super) writes_begun: u64,
+    /// Where they went. `None` while the client connects to an endpoint.
+    pub(super) target: Option<Target>,
 }
 
-/// Where one request goes. It must be kept until the request has ended.
-#[derive(Debug)]
-pub(crate) struct Route {
-    replicas: Arc<Mutex<Replicas>>,
-    token: Token,
-    replica: Option<(usize, Arc<Connection>)>,
+/// A connection that a request for a key can take.
+#[derive(Debug, Clone)]
+pub(super) struct Target {
+    pub(super) connection: Arc<Connection>,
+    /// The index of its link, or `None` if it was opened to an endpoint.
+    pub(super) link: Option<usize>,
 }
 
-impl Route {
-    /// The connection to a replica. `None` if the request goes to the endpoint.
-    pub(crate) fn replica(&self) -> Option<&Arc<Connection>> {
-        self.replica.as_ref().map(|(_, connection)| connection)
+impl Replicas {
+    /// Whether a request may follow others to a replica, or to a former endpoint.
+    pub(super) fn is_usable(&self, target: &Target) -> bool {
+        let Target { connection, link } = target;
+        match link {
+            Some(at) => {
+                let usable = self.links.get(*at).and_then(Link::usable);
+                usable.is_some_and(|it| Arc::ptr_eq(it, connection))
+            }
+            None => connection.is_usable() && !connection.is_abandoned(),
+        }
     }
 
-    /// Lets other requests avoid the replica for a moment.
-    pub(crate) fn avoid_replica(&self) {
-        let mut state = lock(&self.replicas);
-        state.has_failure = true;
-        if let Some(link) = self.replica.as_ref().and_then(|(at, _)| state.links.get_mut(*at)) {
+    /// Passes a replica over for a moment, because it has failed a request.
+    pub(super) fn avoid(&mut self, at: usize) {
+        self.has_failure = true;
+        if let Some(link) = self.links.get_mut(at) {
             link.avoided_until = Some(Instant::now() + FIRST_BACKOFF);
         }
     }
 }
 
-impl Drop for Route {
-    fn drop(&mut self) {
-        if let Entry::Occupied(mut requests) = lock(&self.replicas).in_flight.entry(self.token) {
-            requests.get_mut().count -= 1;
-            if requests.get().count == 0 {
-                requests.remove();
-            }
-        }
-    }
-}
-
 impl Pool {
-    /// Chooses where a request for a key goes. `None` for a pool that does not route.
-    pub(crate) fn route(self: &Arc<Self>, token: Token) -> Option<Route> {
-        if self.carries != Carries::Requests {
-            return None;
-        }
-        let endpoint = self.in_use();
-        let mut state = lock(&self.replicas);
+    /// Counts a request that may be routed, and starts to follow the ring once there are enough.
+    pub(super) fn count_request(self: &Arc<Self>, state: &mut Replicas) {
         state.requests = state.requests.saturating_add(1);
         if !state.is_following && state.requests >= REQUESTS_BEFORE_ROUTING {
             state.is_following = true;
             rt::spawn(follow_ring(Arc::downgrade(self))).detach();
         }
-        let usable = |at: usize| state.links.get(at).and_then(Link::usable).is_some();
-        let node = match state.in_flight.get(&token) {
-            Some(&KeyRequests { node, .. }) if node.is_none_or(usable) => node,
-            _ => endpoint.and_then(|endpoint| self.nearest_replica(&mut state, &endpoint, token)),
-        };
-        let requests = state.in_flight.entry(token).or_default();
-        *requests = KeyRequests { count: requests.count + 1, node };
-        let replica =
-            node.and_then(|at| Some((at, Arc::clone(state.links[at].connection.as_ref()?))));
-        Some(Route { replicas: Arc::clone(&self.replicas), token, replica })
     }
 
-    /// The first replica in the endpoint's zone that can take a request now, which is the one that
-    /// the endpoint would forward it to. `None` if the endpoint is a replica itself.
-    fn nearest_replica(
+    /// The endpoint, if it is a replica of the key. Otherwise the fastest of the replicas in its zone
+    /// and the endpoint, in that order if they are about equal. The connection that was `asked` already
+    /// is left out.
+    pub(super) fn fastest_target(
         self: &Arc<Self>,
         state: &mut Replicas,
-        endpoint: &Connection,
-        token: Token,
-    ) -> Option<usize> {
+        endpoint: &Arc<Connection>,
+        query: RouteQuery,
+        asked: Option<&Arc<Connection>>,
+    ) -> Option<Target> {
         let Replicas { routes, links, has_failure, .. } = state;
+        let is_new = |it: &Target| asked.is_none_or(|asked| !Arc::ptr_eq(asked, &it.connection));
+        let at_endpoint = || Target { connection: Arc::clone(endpoint), link: None };
         // Until the cluster is known, a member's address could lead to another one.
-        self.identity.cluster.get()?;
-        let own = routes.member_named(&endpoint.welcome.name)?;
-        let replicas = routes.replicas(token.slot());
-        if replicas.contains(&own) {
-            return None;
-        }
+        let may_route = query.is_routed && self.identity.cluster.get().is_some();
+        let own = may_route.then(|| routes.member_named(&endpoint.welcome.name)).flatten();
+        let replicas = routes.replicas(query.token.slot());
+        let Some(own) = own.filter(|own| !replicas.contains(own)) else {
+            return Some(at_endpoint()).filter(is_new);
+        };
         // A local request counts the replicas in the zone of the node that takes it.
         let is_near =
             |at: &usize| routes.nodes[*at].up && routes.nodes[*at].zone == routes.nodes[own].zone;
-        replicas.iter().copied().filter(is_near).find(|at| {
-            let link = &mut links[*at];
+        let connected = replicas.iter().copied().filter(is_near).filter_map(|at| {
+            let link = &mut links[at];
             if let Some(connection) = link.usable() {
-                return !connection.is_silent_for(SILENCE_MAX);
+                return Some(Target { connection: Arc::clone(connection), link: Some(at) });
             }
             if !link.is_dialling && !link.is_avoided() {
                 *has_failure |= link.connection.take().is_some();
                 link.is_dialling = true;
-                self.dial_replica(*at, routes.nodes[*at].addr.to_string());
+                self.dial_replica(at, routes.nodes[at].addr.to_string());
             }
-            false
-        })
+            None
+        });
+        let now = Instant::now();
+        let candidates = connected.chain(std::iter::once_with(at_endpoint)).filter(is_new);
+        fastest(candidates.map(|target| {
+            let estimate = target.connection.estimate(now);
+            (target, estimate)
+        }))
     }
 
     fn dial_replica(self: &Arc<Self>, at: usize, addr: String) {

@@ -41,14 +41,23 @@ impl Node {
         node
     }
 
+    /// A second handle to the connection, so that one thread can reply while another reads.
+    pub(super) fn writer(&self) -> Self {
+        Node { socket: self.socket.try_clone().expect("a socket"), buffer: BytesMut::new() }
+    }
+
     pub(super) fn raw(&mut self) -> Option<(wire::Header, Bytes)> {
+        self.try_raw().expect("within a minute")
+    }
+
+    fn try_raw(&mut self) -> std::io::Result<Option<(wire::Header, Bytes)>> {
         let mut chunk = [0; 64 * 1024];
         loop {
             if let Some(frame) = wire::split_raw(&mut self.buffer).expect("clients send frames") {
-                return Some(frame);
+                return Ok(Some(frame));
             }
-            match self.socket.read(&mut chunk).expect("within a minute") {
-                0 => return None,
+            match self.socket.read(&mut chunk)? {
+                0 => return Ok(None),
                 len => self.buffer.extend_from_slice(&chunk[..len]),
             }
         }
@@ -79,11 +88,22 @@ impl Node {
         Some(wire::decode(header, body).expect("a message"))
     }
 
+    /// Like [`Node::next`], for a client that may close the connection with answers outstanding.
+    pub(super) fn next_unless_reset(&mut self) -> Option<Frame> {
+        let (header, body) = self.try_raw().ok()??;
+        Some(wire::decode(header, body).expect("a message"))
+    }
+
     pub(super) fn reply(&mut self, to: &Frame, message: Message) {
+        assert!(self.try_reply(to, message), "the client reads");
+    }
+
+    /// Returns whether the connection was still open.
+    pub(super) fn try_reply(&mut self, to: &Frame, message: Message) -> bool {
         let mut out = Vec::new();
         let frame = Frame { request: to.request, message, ..to.clone() };
         wire::encode(&frame, &mut out).expect("it fits");
-        self.bytes(&out);
+        self.socket.write_all(&out).is_ok()
     }
 
     pub(super) fn bytes(&mut self, bytes: &[u8]) {
