@@ -263,6 +263,11 @@ impl Shard {
         self.core.is_returning
     }
 
+    /// Whether this shard leaves its preferred keys to other replicas, because its node is slow.
+    pub fn has_yielded(&self) -> bool {
+        self.core.handover_marks.is_yielding
+    }
+
     /// What this shard lacks, as `doctor` would hear it. No other node is asked.
     pub fn recovery_state(&self) -> RecoveryState {
         let core = &self.core;

@@ -192,6 +192,7 @@ const SCRIPTS_ALONE: &[(Rule, &str)] = &[
     (Rule::ReadsValidate, "a_read_across_slots_that_lost_a_lock_begins_again"),
     (Rule::RecordKept, "a_commit_record_stays_until_every_slot_has_committed"),
     (Rule::CommitInDoubt, "a_repeated_commit_that_finds_nothing_has_an_unknown_outcome"),
+    (Rule::RankByLatency, "late_acknowledgements_do_not_bring_reads_back"),
 ];
 
 /// Tests of `core/storage/index`, for rules that random histories need too rarely.

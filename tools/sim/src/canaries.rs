@@ -217,6 +217,10 @@ const WHOLE: &[(Rule, u64)] = &[
     (Rule::HandBack, 2),
 ];
 
+/// The rules that hide a slow node.
+const SLOW: &[Rule] =
+    &[Rule::RankByLatency, Rule::HedgeForwards, Rule::YieldKeys, Rule::YieldByHandover];
+
 /// The rules of watches and of the feed.
 const WATCHES: &[Rule] = &[Rule::WatchReadsAgain, Rule::WatchWakes, Rule::FeedResets];
 
@@ -319,6 +323,7 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
         _ if CONFIRMATIONS.contains(&rule) => Profile::Batched,
         _ if WATCHES.contains(&rule) => Profile::Watches,
         _ if OUTAGES.contains(&rule) => Profile::Outages,
+        _ if SLOW.contains(&rule) => Profile::Slow,
         _ if rule == Rule::ReadyWithData => Profile::Replacements,
         _ if HISTORY.contains(&rule) => Profile::History,
         _ if TRANSACTIONS.contains(&rule) => Profile::Transactions,

@@ -266,6 +266,12 @@ counts! {
     shielded_calls "calls beside a sick node",
     /// Graceful restarts, beside calls that had to keep a serial order.
     handovers "graceful restarts",
+    /// Calls at healthy nodes that had to succeed quickly beside a slow one.
+    calls_beside_slow "calls beside a slow node",
+    /// Changes of a node's verdict on its slowness, in the middle of a burst of writes.
+    slow_handovers "handovers of a slow node",
+    /// Those during which a node was killed or cut off.
+    broken_handovers "handovers with a fault",
     /// Cuts of an index that were written.
     index_cuts "cuts of an index",
     /// Merges of runs that were completed.

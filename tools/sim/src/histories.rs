@@ -193,6 +193,11 @@ fn whole_nodes_report_a_sick_one_and_shield_their_clients_from_it() {
 }
 
 #[test]
+fn a_slow_node_is_hidden_and_hands_its_keys_over_in_order() {
+    exercising(0..300, Profile::Slow, claims!(calls_beside_slow, exact_calls, broken_handovers));
+}
+
+#[test]
 fn histories_with_older_protocols_keep_every_promise() {
     exercising(
         0..600,

@@ -48,6 +48,8 @@ pub(crate) struct Network {
     pub(crate) missing_writes: BTreeSet<(usize, usize)>,
     /// The node whose links drop large packets. A large frame then holds up all that follow it.
     pub(crate) black_hole: Option<usize>,
+    /// A node whose links are slow, and the delay that they add each way.
+    pub(crate) slow_link: Option<(usize, Duration)>,
 }
 
 fn pair(a: usize, b: usize) -> (usize, usize) {
@@ -67,6 +69,7 @@ impl Network {
             between_zones: Duration::ZERO,
             missing_writes: BTreeSet::new(),
             black_hole: None,
+            slow_link: None,
         }
     }
 
@@ -130,6 +133,9 @@ impl Network {
             }
             if self.zones[from] != self.zones[to] {
                 delay += self.between_zones;
+            }
+            if let Some((_, extra)) = self.slow_link.filter(|(it, _)| [from, to].contains(it)) {
+                delay += extra;
             }
             let mut arrival = now + delay;
             if conditions.ordered {

@@ -41,8 +41,9 @@ pub(crate) struct Node {
     pub(crate) false_down: BTreeMap<MemberNumber, Duration>,
     /// Whether the failure detector says that requests do without this node itself.
     pub(crate) is_avoided: bool,
-    /// The members whose lanes it finds late.
+    /// The members that it finds silent, and those that are slow.
     pub(crate) silent: Vec<MemberNumber>,
+    pub(crate) slow: Vec<MemberNumber>,
     /// The delay of the node's fsyncs, if its disk is slow or hung.
     pub(crate) disk_delay: Option<DiskDelay>,
     /// In a run with whole nodes, when each fsync of the node has ended or will end.
@@ -193,6 +194,7 @@ impl Node {
             false_down: BTreeMap::new(),
             is_avoided: false,
             silent: Vec::new(),
+            slow: Vec::new(),
             disk_delay: None,
             fsync_ends: Vec::new(),
             wall_skew_ms: 0,

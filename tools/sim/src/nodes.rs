@@ -79,7 +79,7 @@ impl Nodes {
             memory_rollbacks: 0,
             is_retired: false,
             is_avoided: node.is_avoided,
-            slow: Vec::new(),
+            slow: node.slow.clone(),
             silent: node.silent.clone(),
             peers: peers.collect(),
         }

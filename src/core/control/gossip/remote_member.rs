@@ -120,8 +120,8 @@ pub(in crate::control) struct RemoteMember {
     pub disk_was_slow: bool,
     /// Its latency and whether it is slow, as it last said.
     pub latency: Option<Latency>,
-    /// When it first said that it is slow, if it is.
-    slow_since: Option<Now>,
+    /// When it last said that it has become slow, or has ceased to be.
+    verdict_changed_at: Option<Now>,
     /// How many seconds ago the keys expired that the member is removing; 0 unless that is long.
     pub expiry_backlog_s: u32,
     /// A member to which it says that it cannot send data.
@@ -181,7 +181,7 @@ impl RemoteMember {
             stalled_since: now,
             disk_was_slow: false,
             latency: None,
-            slow_since: None,
+            verdict_changed_at: None,
             expiry_backlog_s: 0,
             cut_off_from: None,
             space: None,
@@ -273,7 +273,7 @@ impl RemoteMember {
             self.boot = boot;
             self.stall = None;
             self.latency = None;
-            self.slow_since = None;
+            self.verdict_changed_at = None;
             self.cut_off_from = None;
             if self.process.is_some_and(|known| known.boot < boot) {
                 self.restarted_at = now;
@@ -333,13 +333,14 @@ impl RemoteMember {
     fn note_latency(&mut self, latency: Option<Latency>, now: Now) -> bool {
         let is_slow = |latency: Option<Latency>| latency.is_some_and(|it| it.is_slow);
         let differs = is_slow(latency) != is_slow(self.latency);
-        // A member is slow for much longer, so such an early heartbeat without that has been overtaken.
-        let is_early = self.slow_since.is_some_and(|since| now < since + MAX_DATAGRAM_DELAY);
+        // A verdict lasts much longer, so such an early heartbeat with the other one has been overtaken.
+        let is_early =
+            self.verdict_changed_at.is_some_and(|since| now < since + MAX_DATAGRAM_DELAY);
         if differs && is_early {
             return false;
         }
         if differs {
-            self.slow_since = is_slow(latency).then_some(now);
+            self.verdict_changed_at = Some(now);
         }
         self.latency = latency;
         differs

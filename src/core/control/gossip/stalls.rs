@@ -138,7 +138,7 @@ impl Membership {
 
     /// The members that coordinate only what no other replica can: those whose lanes are late, and those
     /// that hang but cannot be avoided, because some partition needs them.
-    pub(super) fn late_members(&self) -> Vec<MemberNumber> {
+    pub(super) fn silent_members(&self) -> Vec<MemberNumber> {
         let hung =
             self.others.keys().copied().filter(|it| self.hangs(*it) && !self.is_avoided(*it));
         let late = self.lane_checks.late().filter(|_| holds(Rule::CheckLanes));

@@ -160,7 +160,7 @@ impl Membership {
             is_retired: false,
             is_avoided: self.is_avoided(self.me),
             slow: self.slow_members(),
-            silent: self.late_members(),
+            silent: self.silent_members(),
             peers: peers.collect(),
         }
     }
@@ -222,7 +222,7 @@ impl Membership {
             memory_rollbacks: view.memory_rollbacks,
             is_avoided: view.is_avoided,
             slow: view.slow.clone(),
-            late: view.silent.clone(),
+            silent: view.silent.clone(),
             peers: view.peers.clone(),
         };
         if self.published.as_ref() != Some(&shown) {
@@ -289,7 +289,7 @@ pub(super) struct PublishedView {
     memory_rollbacks: u32,
     is_avoided: bool,
     slow: Vec<MemberNumber>,
-    late: Vec<MemberNumber>,
+    silent: Vec<MemberNumber>,
     peers: BTreeMap<MemberNumber, Peer>,
 }
 

@@ -171,6 +171,7 @@ pub(super) fn draw_faults(
             | Profile::Batched
             | Profile::History
             | Profile::Whole
+            | Profile::Slow
             | Profile::Older
             | Profile::Outages
             | Profile::Replacements

@@ -14,6 +14,7 @@ mod index;
 mod protocols;
 mod routed;
 mod sites;
+mod slow;
 mod stages;
 mod transactions;
 mod watches;
@@ -38,6 +39,7 @@ pub(crate) use faults::Fault;
 pub(crate) use history::HistoryMix;
 pub(crate) use index::IndexMix;
 pub(crate) use sites::{Sites, ZONES, draw_copies_by_zone, draw_policy};
+pub(crate) use slow::{Mishap, SlowMix, Slowness};
 use stages::Plot;
 pub(crate) use stages::{Change, Stage, Target};
 pub(crate) use transactions::{ACCOUNTS, BankMix, LISTS};
@@ -107,6 +109,8 @@ pub enum Profile {
     Transactions,
     /// Whole nodes, whose real failure detectors meet one slow or hung disk, broken link or restart.
     Whole,
+    /// Whole nodes, one of which is steadily slow, and so yields its keys and takes them back.
+    Slow,
     /// Like another profile, but the cluster has not switched to the newest protocol.
     Older,
     /// Removals that are repeated, and nodes that return from an outage or go back to a snapshot.
@@ -224,6 +228,7 @@ impl Mix {
             Profile::History => return Mix::draw_with_history(seed, nodes),
             Profile::Transactions => return Mix::draw_with_bank(seed, nodes),
             Profile::Whole => return Mix::draw_whole(seed, nodes),
+            Profile::Slow => return Mix::draw_slow(seed, nodes),
             Profile::Older => return Mix::draw_older(seed, nodes),
             Profile::Replacements => return Mix::draw_replacements(seed, nodes),
             Profile::Outages => {
@@ -407,6 +412,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
         | Profile::Batched
         | Profile::History
         | Profile::Whole
+        | Profile::Slow
         | Profile::Older
         | Profile::Outages
         | Profile::Replacements
@@ -438,6 +444,7 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         | Profile::Batched
         | Profile::History
         | Profile::Whole
+        | Profile::Slow
         | Profile::Older
         | Profile::Outages
         | Profile::Replacements
@@ -504,6 +511,7 @@ impl Conditions {
             | Profile::Batched
             | Profile::History
             | Profile::Whole
+            | Profile::Slow
             | Profile::Older
             | Profile::Outages
             | Profile::Replacements

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ringdove_protocol::ring::CoordinatorChoice;
 
-use super::{BatchMix, COPIES, Mix, Profile};
+use super::{BatchMix, COPIES, Mix, Profile, SlowMix};
 use crate::random::SimRng;
 
 /// What goes wrong in an episode. "The node" is the one that the episode singles out.
@@ -35,6 +35,8 @@ pub(crate) enum Trouble {
     PacketLoss,
     /// The node is stopped and started again, as an operator would do it.
     Restart,
+    /// The node is steadily slow. The profile `slow` has this trouble.
+    Slow(SlowMix),
 }
 
 impl Mix {
@@ -55,6 +57,22 @@ impl Mix {
         };
         // The failure detector probes in another way from seven members on.
         let nodes = nodes.unwrap_or_else(|| rng.pick(&[COPIES, COPIES, COPIES, COPIES, 4, 5, 7]));
+        let mut mix = Mix::draw_quiet_whole(seed, nodes, rng);
+        if trouble == Trouble::Restart {
+            mix.workload.ops = 0;
+        } else {
+            mix.expect_faults();
+            let commands = mix.commands.as_mut().expect("it was drawn with commands");
+            commands.sessions = 3;
+            commands.think = Duration::from_millis(900);
+            mix.workload.ops = 8 * mix.workload.sessions;
+            mix.workload.think = Duration::from_secs(3);
+        }
+        Mix { trouble: Some(trouble), ..mix }
+    }
+
+    /// A fast, healthy cluster whose clients make no calls until an episode tells them to.
+    pub(super) fn draw_quiet_whole(seed: u64, nodes: usize, rng: &mut SimRng) -> Mix {
         let mut mix = Mix::draw_exact(seed, Some(nodes), rng);
         mix.conditions.delay.1 = 1_000;
         mix.disks.gather = mix.disks.gather.min(500);
@@ -64,22 +82,19 @@ impl Mix {
         commands.calls = 0;
         // A TTL would end during the episode.
         commands.deeds[5] = 0.0;
-        if trouble == Trouble::Restart {
-            mix.workload.ops = 0;
-        } else {
-            commands.faults_of = Profile::Splits;
-            commands.is_exact = false;
-            // Without an answer, the checkers cannot know that a part was rejected for its type.
-            if commands.types.iter().any(|types| types.len() > 1) {
-                commands.transactions = 0.0;
-            }
-            commands.sessions = 3;
-            commands.think = Duration::from_millis(900);
-            mix.workload.ops = 8 * mix.workload.sessions;
-            mix.workload.think = Duration::from_secs(3);
-        }
         let batches = BatchMix { gather: Duration::from_micros(500), pipelines: None };
         let batches = (seed % 20 >= 10).then_some(batches);
-        Mix { coordinator: CoordinatorChoice::Preferred, batches, trouble: Some(trouble), ..mix }
+        Mix { coordinator: CoordinatorChoice::Preferred, batches, ..mix }
+    }
+
+    /// Lets calls fail, and gives up their exact order.
+    pub(super) fn expect_faults(&mut self) {
+        let commands = self.commands.as_mut().expect("it was drawn with commands");
+        commands.faults_of = Profile::Splits;
+        commands.is_exact = false;
+        // Without an answer, the checkers cannot know that a part was rejected for its type.
+        if commands.types.iter().any(|types| types.len() > 1) {
+            commands.transactions = 0.0;
+        }
     }
 }

@@ -17,6 +17,7 @@ use crate::cluster::Cluster;
 use crate::machines::{self, Ids, Machines, Observer};
 use crate::random::SimRng;
 use crate::world::World;
+use crate::world::slowness::Slowdown;
 
 /// How often lanes are dialled, which is the least backoff of a real node.
 const DIAL_INTERVAL: Duration = Duration::from_millis(25);
@@ -43,6 +44,11 @@ pub(super) struct ControlPlane {
     /// The pairs of nodes whose lanes are open, the smaller first, each with the last time at which
     /// frames could pass.
     open_lanes: BTreeMap<(usize, usize), Duration>,
+    /// The node that the episode singles out.
+    pub(super) sick_node: usize,
+    pub(super) slowdown: Option<Slowdown>,
+    /// A node whose shards do not learn yet whether it is slow, so that clients can be busy when they do.
+    pub(super) withheld_verdict: Option<usize>,
 }
 
 impl ControlPlane {
@@ -63,6 +69,9 @@ impl ControlPlane {
             next_watch: Duration::ZERO,
             next_probes: vec![Watchdog::PROBE_INTERVAL; count],
             open_lanes: BTreeMap::new(),
+            sick_node: 0,
+            slowdown: None,
+            withheld_verdict: None,
         }
     }
 
@@ -88,6 +97,7 @@ impl World {
     /// Starts the machine of a node whose shards have just started.
     pub(super) fn start_control(&mut self, node: usize) {
         let it = &mut self.cluster.nodes[node];
+        it.slow.clear();
         if it.starts > 1 {
             let shards = it.process.iter_mut().flat_map(|process| &mut process.shards);
             shards.for_each(|running| running.shard.begin_return());
@@ -98,6 +108,17 @@ impl World {
     /// Ends the process of a node after its machine has said goodbye.
     pub(super) fn stop_with_control(&mut self, node: usize) {
         self.tell_control(node, Event::Stop);
+        self.kill_with_control(node);
+    }
+
+    /// Lets nothing pass from one node to another.
+    pub(super) fn cut_way(&mut self, from: usize, to: usize) {
+        self.control_plane().machines.cut.insert((from, to));
+        self.cluster.network.set_open(from, to, false);
+    }
+
+    /// Ends the process of a node without warning.
+    pub(super) fn kill_with_control(&mut self, node: usize) {
         self.control_plane().machines.kill(node);
         self.kill(node);
         (0..self.cluster.nodes.len()).for_each(|other| self.close_lanes(node, other));
@@ -157,7 +178,11 @@ impl World {
         if view.ring.epoch != self.cluster.ring.epoch {
             return self.cluster.violate("ring", "it has changed without a reason".to_owned());
         }
+        let is_withheld = self.control_plane().withheld_verdict == Some(node);
         let it = &mut self.cluster.nodes[node];
+        if !is_withheld {
+            it.slow.clone_from(&view.slow);
+        }
         let mut newly_down = Vec::new();
         for (member, was_up) in &mut it.peer_is_up {
             let is_up = view.is_up(*member);
@@ -190,6 +215,7 @@ impl World {
     /// Lets a moment pass, and then does the periodic work of all servers.
     pub(super) fn run_servers(&mut self) {
         self.run_until(self.cluster.now + DIAL_INTERVAL, |_| false);
+        self.continue_slowness();
         let count = self.cluster.nodes.len();
         for a in 0..count {
             (a + 1..count).for_each(|b| self.tend_lanes(a, b));

@@ -89,7 +89,7 @@ impl Episode {
             Trouble::StalledShards => &["stalled-shard"],
             Trouble::BlackHole => &["stalled-connection"],
             Trouble::Deaf | Trouble::Mute | Trouble::OneWayLink => &[],
-            Trouble::PacketLoss | Trouble::Restart => &[],
+            Trouble::PacketLoss | Trouble::Restart | Trouble::Slow(_) => &[],
         }
     }
 }
@@ -101,9 +101,11 @@ impl World {
         self.run_servers_until(WARM_UP, |_| false);
         self.await_health();
         let node = self.choose_sick_node();
+        self.control_plane().sick_node = node;
         self.cluster.trace.line(self.cluster.now, || format!("n{} gets {trouble:?}", node + 1));
         match trouble {
             Trouble::Restart => self.restart_gracefully(node),
+            Trouble::Slow(mix) => self.live_with_slow_node(mix, node),
             _ => self.live_through(trouble, node),
         }
         self.control = None;
@@ -122,7 +124,7 @@ impl World {
     }
 
     /// Runs for `length`, or until `done`. Returns whether it is done.
-    fn run_servers_until(
+    pub(super) fn run_servers_until(
         &mut self,
         length: Duration,
         mut done: impl FnMut(&mut World) -> bool,
@@ -146,13 +148,13 @@ impl World {
         self.callers.begin_stage(&mut self.cluster, stage);
     }
 
-    fn await_calls(&mut self) {
+    pub(super) fn await_calls(&mut self) {
         // Every call is abandoned in the end, so this limit is never reached.
         self.run_servers_until(Duration::from_secs(3_600), |it| it.callers.rest(&it.cluster));
     }
 
     /// Waits until every node uses all others, and checks that it then reports a healthy cluster.
-    fn await_health(&mut self) {
+    pub(super) fn await_health(&mut self) {
         let nodes = 0..self.cluster.nodes.len();
         let is_healthy = |world: &mut World| {
             let uses_all = |at| nodes.clone().all(|other| world.uses(at, other));
@@ -256,12 +258,9 @@ impl World {
             Trouble::OneWayLink => cuts.push((node, peer)),
             Trouble::BlackHole => self.cluster.network.black_hole = Some(node),
             Trouble::PacketLoss => self.control_plane().machines.conditions.loss = 0.2,
-            Trouble::Restart => unreachable!("it has an episode of its own"),
+            Trouble::Restart | Trouble::Slow(_) => unreachable!("it has an episode of its own"),
         }
-        for (from, to) in cuts {
-            self.control_plane().machines.cut.insert((from, to));
-            self.cluster.network.set_open(from, to, false);
-        }
+        cuts.into_iter().for_each(|(from, to)| self.cut_way(from, to));
         // The clients of the simulator are few. Under a real load an fsync begins at once.
         for node in 0..self.cluster.nodes.len() {
             if self.cluster.nodes[node].disk_delay.is_some() {

@@ -25,6 +25,7 @@ pub(crate) mod phases;
 mod processes;
 mod replacements;
 mod rings;
+mod slowness;
 mod stages;
 mod watches;
 mod zone_cut;
