@@ -251,7 +251,7 @@ fn shards(page: &mut Page, reports: &[Option<ShardGauges>]) {
     // A machine that does not tell its memory sets no limit.
     let most = sum(&|it| it.key_memory_max).filter(|most| *most < u64::MAX);
     page.gauge("ringdove_key_memory_max_bytes", "The size of the key cache.", &known(most));
-    let counters: [(&str, &str, Option<u64>); 23] = [
+    let counters: [(&str, &str, Option<u64>); 24] = [
         ("usual_frames", "Frames about keys that took the fast path.", sum(&|it| it.shard.fast)),
         ("unusual_frames", "Frames about keys that took the slow path.", sum(&|it| it.shard.slow)),
         (

@@ -21,7 +21,9 @@ use std::time::Duration;
 
 use ringdove_protocol::ring::{Feature, MemberNumber, Slot, View};
 use ringdove_protocol::rules::{Rule, holds};
-use ringdove_protocol::wire::{Decline, FailureReason, PeerMessage, Response, WaitMessage};
+use ringdove_protocol::wire::{
+    Decline, FailureReason, LaneCheck, PeerMessage, Response, WaitMessage,
+};
 
 use crate::shard::core::Core;
 use crate::shard::core::handover_marks::MemberSlots;
@@ -41,8 +43,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// The interval at which a yield is announced, and the time after which a peer forgets it.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
 const ANNOUNCEMENT_LIFETIME: Duration = Duration::from_secs(5);
-/// The request ID of an announcement.
-pub(in crate::shard) const ANNOUNCEMENT_ID: u64 = u64::MAX - 1;
+/// The request ID of an announcement. The IDs above it belong to the checks of lanes.
+pub(in crate::shard) const ANNOUNCEMENT_ID: u64 = LaneCheck::REQUEST - (1 << u16::BITS);
 /// The ID of the notice that a shard gives itself, in order to hold back its own clients.
 const OWN_NOTICE: u64 = 0;
 

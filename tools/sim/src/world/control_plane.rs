@@ -121,6 +121,10 @@ impl World {
     pub(super) fn kill_with_control(&mut self, node: usize) {
         self.control_plane().machines.kill(node);
         self.kill(node);
+        self.close_lanes_of(node);
+    }
+
+    pub(super) fn close_lanes_of(&mut self, node: usize) {
         (0..self.cluster.nodes.len()).for_each(|other| self.close_lanes(node, other));
     }
 

@@ -19,7 +19,8 @@ use crate::calls::Call;
 use crate::event_queue::SimEvent;
 use crate::faults::stop;
 use crate::history::Outcome;
-use crate::mix::{Change, Mishap, SlowMix, Slowness, Stage, Target};
+use crate::machines::LEAST;
+use crate::mix::{Change, CommandMix, Mishap, SlowMix, Slowness, Stage, Target};
 use crate::node::DiskDelay;
 use crate::world::World;
 
@@ -77,8 +78,7 @@ impl World {
         self.control_plane().withheld_verdict = Some(node);
         self.begin_slowness(mix.slowness, node);
         // A read may be serial, which is as slow as a write until the node has yielded.
-        let none = vec![0.0; self.cluster.calls.keys.len()];
-        let serial = std::mem::replace(&mut self.commands_mut().serial, none);
+        let serial = std::mem::take(&mut self.commands_mut().serial);
         while !self.calls_itself_slow(node)
             && self.cluster.now < began + YIELDED_WITHIN
             && self.cluster.has_no_violation()
@@ -125,7 +125,7 @@ impl World {
         self.await_calls();
     }
 
-    fn commands_mut(&mut self) -> &mut crate::mix::CommandMix {
+    fn commands_mut(&mut self) -> &mut CommandMix {
         self.cluster.mix.commands.as_mut().expect("the run has commands")
     }
 
@@ -178,7 +178,11 @@ impl World {
         self.run_servers_until(absence, |_| false);
         match mishap {
             Mishap::Kill => self.start(victim),
-            Mishap::Cut => self.control_plane().machines.cut.clear(),
+            Mishap::Cut => {
+                // The cut has dropped frames, which a connection does only by breaking.
+                self.close_lanes_of(victim);
+                self.control_plane().machines.cut.clear();
+            }
         }
         self.await_calls();
         self.await_health();
@@ -228,7 +232,8 @@ impl World {
                 {
                     slowdown.next = now + period;
                     slowdown.pause_ends = Some(now + length);
-                    self.control_plane().machines.nodes[node].paused = now + length;
+                    // The machine goes on after the shards, which send the checks that it asks for.
+                    self.control_plane().machines.nodes[node].paused = now + length + LEAST;
                     self.cluster.schedule_in(length, SimEvent::Resume { node, start });
                 }
             }
