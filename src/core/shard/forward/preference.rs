@@ -143,12 +143,13 @@ impl Preference {
 #[inline]
 pub(in crate::shard) fn can_coordinate(core: &Core, slot: Slot, scope: Scope) -> bool {
     let preference = Preference { slot, scope, options: Options::NONE };
+    let has_yielded = core.handover_marks.is_yielding && preference.has_replica_to_yield_to(core);
     // A replica that cannot take pages misses writes, and could not catch up for a command.
     core.can_accept_pages()
         && !core.is_catching_up(slot, scope)
         && !core.is_returning
         && !core.view.as_ref().is_some_and(|view| view.is_avoided)
-        && !(core.handover_marks.is_yielding && preference.has_replica_to_yield_to(core))
+        && !has_yielded
 }
 
 /// Whether a replica has left a probe unanswered for too long.
