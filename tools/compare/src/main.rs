@@ -6,6 +6,7 @@ mod conditional;
 mod load;
 mod null_node;
 mod options;
+mod pauses;
 mod ports;
 mod process;
 mod report;
@@ -47,6 +48,10 @@ fn compare(options: &Options) -> Fallible<()> {
     // Fail now, and not after minutes of measurements.
     files.into_iter().flatten().try_for_each(|file| check_writable(file))?;
     process::catch_signals()?;
+    if options.pauses {
+        print!("{}", rounds::run_with_pauses(options)?);
+        return Ok(());
+    }
     let rows = rounds::run(options)?;
     print!("{}", report::table(&rows));
     if let Some(file) = &options.json {

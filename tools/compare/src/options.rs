@@ -39,6 +39,13 @@ pub struct Options {
     /// Send all conditional writes to one node of a store, instead of spreading the connections
     #[arg(long, requires = "conditional")]
     pub one_node: bool,
+    /// Measure the latency under a light load while one node pauses for 200 ms in each second
+    #[arg(long, conflicts_with_all = ["nodes", "routed", "reads", "synced", "commands",
+        "conditional", "pipes", "rounds", "json", "svg"])]
+    pub pauses: bool,
+    /// How long a store may adapt to the pauses before the measurement begins
+    #[arg(long, value_name = "S", default_value = "10", value_parser = seconds, requires = "pauses")]
+    pub adapt: f64,
     /// Sizes of values
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "100",
         value_parser = clap::value_parser!(u32).range(1..=1_048_576))]

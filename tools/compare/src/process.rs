@@ -88,6 +88,14 @@ impl Process {
         lines[lines.len().saturating_sub(12)..].join("\n")
     }
 
+    /// Stops the process, and lets it go on after this time.
+    pub fn pause_for(&self, time: Duration) -> Fallible<()> {
+        let group = Pid::from_child(&self.child);
+        kill_process_group(group, Kill::STOP)?;
+        std::thread::sleep(time);
+        Ok(kill_process_group(group, Kill::CONT)?)
+    }
+
     pub fn id(&self) -> u32 {
         self.child.id()
     }

@@ -6,6 +6,7 @@ use crate::Fallible;
 use crate::conditional::{DIGITS, Load, Values};
 use crate::load::Client;
 use crate::options::{Options, Read, Store, Synced, distinct};
+use crate::pauses::{self, Timing};
 use crate::ports::Ports;
 use crate::process::{check_interrupted, is_interrupted};
 use crate::stores::{Cluster, Environment};
@@ -51,13 +52,36 @@ pub fn run(options: &Options) -> Fallible<Vec<Row>> {
     }
     let mut rows = Vec::new();
     for nodes in distinct(&options.nodes) {
-        rows.extend(measure_clusters(options, nodes)?);
+        with_clusters(options, nodes, |clusters, stores| {
+            for bytes in distinct(&options.bytes) {
+                rows.extend(measure_size(options, clusters, stores, (nodes, bytes))?);
+            }
+            Ok(())
+        })?;
     }
     Ok(rows)
 }
 
-/// Starts each store with so many nodes, measures it, and ends it.
-fn measure_clusters(options: &Options, nodes: u8) -> Fallible<Vec<Row>> {
+/// Measures each store beside a node that pauses, and returns the table.
+pub fn run_with_pauses(options: &Options) -> Fallible<String> {
+    let [adapt, measured] = [options.adapt, options.seconds].map(Duration::from_secs_f64);
+    with_clusters(options, 3, |clusters, stores| {
+        let mut tables = Vec::new();
+        for bytes in distinct(&options.bytes) {
+            let data = data_of(options, bytes);
+            fill(clusters, stores, &data)?;
+            tables.push(pauses::table(clusters, &data, Timing { adapt, measured })?);
+        }
+        Ok(tables.join("\n"))
+    })
+}
+
+/// Starts each store with so many nodes, runs a measurement, and ends the stores.
+fn with_clusters<T>(
+    options: &Options,
+    nodes: u8,
+    measure: impl FnOnce(&mut [Cluster], &[Store]) -> Fallible<T>,
+) -> Fallible<T> {
     let home = tempfile::Builder::new().prefix("ringdove-compare-").tempdir_in(&options.data);
     let home = home.map_err(|error| format!("{}: {error}", options.data.display()))?;
     let home = home.path().canonicalize().map(|path| (home, path))?;
@@ -66,8 +90,12 @@ fn measure_clusters(options: &Options, nodes: u8) -> Fallible<Vec<Row>> {
     let mut env = Environment { ports, nodes, routed, home: &home.1, ringdove, cassandra };
     let stores = installed(options, &env)?;
     let mut clusters = Vec::new();
-    // Conditional writes are always fsynced.
-    let synced = if options.conditional.is_empty() { &options.synced[..] } else { &[Synced::Yes] };
+    // Conditional writes are always fsynced, and so are those beside pauses.
+    let synced = if options.conditional.is_empty() && !options.pauses {
+        &options.synced[..]
+    } else {
+        &[Synced::Yes]
+    };
     for synced in distinct(synced).into_iter().map(|it| it == Synced::Yes) {
         for store in &stores {
             if synced || store.can_sync_later() {
@@ -79,11 +107,11 @@ fn measure_clusters(options: &Options, nodes: u8) -> Fallible<Vec<Row>> {
     if clusters.is_empty() {
         return Err("no store is left to measure".into());
     }
-    let mut rows = Vec::new();
-    for bytes in distinct(&options.bytes) {
-        rows.extend(measure_size(options, &mut clusters, &stores, (nodes, bytes))?);
-    }
-    Ok(rows)
+    measure(&mut clusters, &stores)
+}
+
+fn data_of(options: &Options, bytes: u32) -> Data {
+    Data::new(options.keys.min((256 << 20) / bytes).max(1), bytes)
 }
 
 fn sync_words(synced: bool) -> &'static str {
@@ -101,6 +129,10 @@ fn installed(options: &Options, env: &Environment<'_>) -> Fallible<Vec<Store>> {
         }
         if !options.commands.is_empty() && !store.has_commands() {
             eprintln!("{} has no Redis commands, and is left out.", store.name());
+            continue;
+        }
+        if options.pauses && store == Store::Null {
+            eprintln!("Pauses are not measured on {}.", store.name());
             continue;
         }
         let conditional = &options.conditional;
@@ -128,8 +160,7 @@ fn measure_size(
     stores: &[Store],
     (nodes, bytes): (u8, u32),
 ) -> Fallible<Vec<Row>> {
-    let keys = options.keys.min((256 << 20) / bytes).max(1);
-    let data = Data::new(keys, bytes);
+    let data = data_of(options, bytes);
     let mut rows = if !options.conditional.is_empty() {
         plan_conditional(options, clusters, (nodes, bytes))
     } else if options.commands.is_empty() {

@@ -241,3 +241,22 @@ fn refuses_options_that_do_not_fit_conditional_writes() {
         assert!(!output.status.success() && message.contains(words), "{options}: {message}");
     }
 }
+
+#[test]
+fn a_leader_that_pauses_delays_its_clients() {
+    if Command::new("redis-server").arg("--version").output().is_err() {
+        return eprintln!("NOT RUN: redis-server is not installed");
+    }
+    let _turn = in_turn();
+    let data = tempfile::tempdir().unwrap();
+    let options = ["--stores", "redis", "--pauses", "--adapt", "0.1"];
+    let output = tool(data.path()).args(options).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(processes_in(data.path()), Vec::<String>::new());
+    let table = String::from_utf8(output.stdout).unwrap();
+    let rows = Vec::from_iter(table.lines().skip(2).map(|it| Vec::from_iter(it.split(" | "))));
+    let roles = Vec::from_iter(rows.iter().map(|row| row[1]));
+    assert_eq!(roles, ["none", "none", "a follower", "a follower", "the leader", "the leader"]);
+    // A busy machine can only add to the wait for the end of the pause.
+    assert!(rows[5][4].parse::<f64>().unwrap() > 50.0, "{table}");
+}

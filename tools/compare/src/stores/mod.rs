@@ -14,6 +14,7 @@ use crate::Fallible;
 use crate::conditional::Measure;
 use crate::load::{Client, Polled};
 use crate::options::{Conditional, Read, Store};
+use crate::pauses::Victim;
 use crate::ports::Ports;
 use crate::process::Process;
 use redis::Redis;
@@ -44,7 +45,12 @@ pub struct Cluster {
     pub commands: Option<Polled<Redis>>,
     /// The client for conditional writes and the addresses of all nodes, if the store has them.
     pub conditional: Option<(Measure, Vec<SocketAddr>)>,
+    /// Finds the nodes that are paused in turn, unless the store is only a baseline.
+    pub victims: Option<Victims>,
 }
+
+/// It is a function, because the leader of a store may have changed since its start.
+pub type Victims = Box<dyn Fn() -> Fallible<Vec<Victim>>>;
 
 impl Cluster {
     /// A store that has only puts and gets.
@@ -55,7 +61,16 @@ impl Cluster {
         client: impl Client + 'static,
     ) -> Self {
         let (client, readers) = (Box::new(client), Vec::new());
-        Cluster { store, synced, servers, client, readers, commands: None, conditional: None }
+        Cluster {
+            store,
+            synced,
+            servers,
+            client,
+            readers,
+            commands: None,
+            conditional: None,
+            victims: None,
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use crate::Fallible;
 use crate::conditional::{Measure, measure};
 use crate::load::Polled;
 use crate::options::Store;
+use crate::pauses::{Front, Victim};
 use crate::process::{Process, is_installed, wait_until};
 use protocol::{Cassandra, Session};
 use transactions::Transactions;
@@ -101,9 +102,16 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
     wait_until("each node of Cassandra takes writes", &mut servers, || {
         Ok(session.write_to_all().is_ok())
     })?;
-    let client = Polled { addrs: vec![addrs[0]], protocol };
+    let client = Polled { addrs: vec![addrs[0]], protocol: protocol.clone() };
+    let front = Front::of(Store::Cassandra.name(), addrs[0], move || protocol.clone());
+    let victims =
+        move || Ok(vec![Victim { role: "any other", server: 2, fronts: vec![front.clone()] }]);
     let conditional = Some((measure::<Transactions> as Measure, addrs.to_vec()));
-    Ok(Cluster { conditional, ..Cluster::new(Store::Cassandra, synced, servers, client) })
+    Ok(Cluster {
+        conditional,
+        victims: Some(Box::new(victims)),
+        ..Cluster::new(Store::Cassandra, synced, servers, client)
+    })
 }
 
 /// The settings of a node. Timeouts are longer than the defaults, because all nodes share a disk.

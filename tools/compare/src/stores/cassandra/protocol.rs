@@ -230,6 +230,7 @@ fn start_up(stream: &mut TcpStream) -> Fallible<()> {
 }
 
 /// The load, with the IDs of its prepared statements.
+#[derive(Clone)]
 pub struct Cassandra {
     put: Vec<u8>,
     get: Vec<u8>,

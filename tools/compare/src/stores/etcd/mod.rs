@@ -6,10 +6,12 @@ mod message;
 mod transactions;
 
 use std::cell::RefCell;
-use std::net::SocketAddr;
+use std::io::Write;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -17,14 +19,15 @@ use tokio::runtime::Runtime;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::timeout;
 
-use super::{Cluster, Environment, Missing, loopback};
+use super::{Cluster, Environment, Missing, Victims, loopback};
 use crate::Fallible;
 use crate::conditional::Measure;
-use crate::load::{Client, REPLY_TIMEOUT};
+use crate::load::{Client, REPLY_TIMEOUT, Work};
 use crate::options::Store;
+use crate::pauses::{Caller, Front, Victim};
 use crate::process::{Process, check_interrupted, is_installed, wait_until};
 use crate::window::{Cell, Data, Run, Window};
-use grpc::Channel;
+use grpc::{Channel, Reply};
 
 const PROGRAM: &str = "etcd";
 /// etcd takes at most 128 operations and 1.5 MiB at once.
@@ -66,7 +69,54 @@ pub fn start(env: &mut Environment<'_>) -> Fallible<Cluster> {
         Ok(client.members.iter().all(|member| client.write_first(*member).is_ok()))
     })?;
     let conditional = Some((transactions::measure as Measure, client.members.clone()));
-    Ok(Cluster { conditional, ..Cluster::new(Store::Etcd, true, servers, client) })
+    let members = client.members.clone();
+    let victims: Option<Victims> = Some(Box::new(move || victims(&members)));
+    Ok(Cluster { conditional, victims, ..Cluster::new(Store::Etcd, true, servers, client) })
+}
+
+/// A follower and the leader. The clients use the other follower.
+fn victims(members: &[SocketAddr]) -> Fallible<Vec<Victim>> {
+    let leads = members.iter().map(|it| is_leader(*it)).collect::<Fallible<Vec<_>>>()?;
+    let leader = leads.iter().position(|it| *it).ok_or("etcd has no leader")?;
+    let member = members[(leader + 1) % members.len()];
+    let front = Front { name: Store::Etcd.name(), dial: Arc::new(move || caller(member)) };
+    let victim = |role, server| Victim { role, server, fronts: vec![front.clone()] };
+    Ok(vec![victim("a follower", (leader + 2) % members.len()), victim("the leader", leader)])
+}
+
+fn is_leader(member: SocketAddr) -> Fallible<bool> {
+    let mut stream = TcpStream::connect(member)?;
+    stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
+    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+    Ok(std::io::read_to_string(stream)?.lines().any(|line| line == "etcd_server_is_leader 1"))
+}
+
+fn caller(member: SocketAddr) -> Fallible<Caller> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let tasks = LocalSet::new();
+    let mut channel = tasks.block_on(&runtime, Channel::connect(member))?;
+    Ok(Box::new(move |work, key| {
+        tasks.block_on(&runtime, async {
+            let reply = send(&mut channel, work, key).await?;
+            check(work, &timeout(REPLY_TIMEOUT, reply.finish()).await??)
+        })
+    }))
+}
+
+async fn send(channel: &mut Channel, work: &Work<'_>, key: u32) -> Fallible<Reply> {
+    let key = super::key(key);
+    if work.write {
+        channel.send("Put", &message::put(&key, work.value)).await
+    } else {
+        channel.send("Range", &message::get(&key)).await
+    }
+}
+
+fn check(work: &Work<'_>, reply: &[u8]) -> Fallible<()> {
+    if !work.write && message::value_bytes(reply)? != Some(work.value.len()) {
+        return Err("etcd answered without the value".into());
+    }
+    Ok(())
 }
 
 struct Etcd {
@@ -148,21 +198,13 @@ impl Load {
     }
 
     async fn batch(&self, channel: &mut Channel) -> Fallible<()> {
+        let work = Work { write: self.cell.writes(), command: None, value: &self.value };
         let mut replies = Vec::new();
         for _ in 0..self.cell.pipe {
-            let key = super::key(rand::random_range(0..self.keys));
-            let reply = if self.cell.writes() {
-                channel.send("Put", &message::put(&key, &self.value)).await?
-            } else {
-                channel.send("Range", &message::get(&key)).await?
-            };
-            replies.push(reply);
+            replies.push(send(channel, &work, rand::random_range(0..self.keys)).await?);
         }
         for reply in replies {
-            let reply = reply.finish().await?;
-            if !self.cell.writes() && message::value_bytes(&reply)? != Some(self.value.len()) {
-                return Err("etcd answered without the value".into());
-            }
+            check(&work, &reply.finish().await?)?;
         }
         Ok(())
     }

@@ -13,6 +13,7 @@ use super::{Cluster, Environment, Missing, loopback};
 use crate::Fallible;
 use crate::load::{Polled, Protocol, Work};
 use crate::options::{RedisCommand, Store};
+use crate::pauses::{Front, Victim};
 use crate::process::{Process, is_installed, wait_until};
 
 const PROGRAM: &str = "redis-server";
@@ -56,7 +57,13 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
     }
     let protocol = Redis { waits: true, leaders: leaders.len() };
     let client = || Polled { addrs: leaders.clone(), protocol };
+    let front = Front::of(Store::Redis.name(), leaders[0], move || protocol);
+    let victims = move || {
+        let victim = |role, server| Victim { role, server, fronts: vec![front.clone()] };
+        Ok(vec![victim("a follower", 2), victim("the leader", 0)])
+    };
     Ok(Cluster {
+        victims: Some(Box::new(victims)),
         commands: Some(client()),
         ..Cluster::new(Store::Redis, synced, servers, client())
     })

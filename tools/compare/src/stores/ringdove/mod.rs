@@ -21,6 +21,7 @@ use crate::Fallible;
 use crate::conditional::Measure;
 use crate::load::{Client, Polled, Protocol, Work};
 use crate::options::{Read, Store};
+use crate::pauses::{Front, Victim};
 use crate::process::{Process, is_installed};
 use http::Http;
 
@@ -56,11 +57,22 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
     status.args(["--endpoint", &seeds, "status", "--wait", "1m"]);
     Process::start(&mut status, &home)?.finish()?;
     let all = members(loopback(ports[0]), env.nodes)?;
-    let native = |level| {
-        let placement = Placement::new(env.nodes);
-        let protocol = Ringdove { placement, level, value: Bytes::new(), request: 0 };
-        Polled { addrs: if env.routed { all.clone() } else { vec![all[0]] }, protocol }
+    let nodes = env.nodes;
+    let protocol = move |level| Ringdove {
+        placement: Placement::new(nodes),
+        level,
+        value: Bytes::new(),
+        request: 0,
     };
+    let native = |level| {
+        let addrs = if env.routed { all.clone() } else { vec![all[0]] };
+        Polled { addrs, protocol: protocol(level) }
+    };
+    let fronts = vec![
+        Front::of(Store::Ringdove.name(), loopback(ports[0]), move || protocol(Level::Quorum)),
+        Front::of("ringdove-redis", loopback(ports[0]), || Redis::RINGDOVE),
+    ];
+    let victims = move || Ok(vec![Victim { role: "any other", server: 2, fronts: fronts.clone() }]);
     let redis = || Polled { addrs: vec![all[0]], protocol: Redis::RINGDOVE };
     let readers: [(Read, Box<dyn Client>); 3] = [
         (Read::One, Box::new(native(Level::One))),
@@ -68,6 +80,7 @@ pub fn start(env: &mut Environment<'_>, synced: bool) -> Fallible<Cluster> {
         (Read::Http, Box::new(Polled { addrs: vec![all[0]], protocol: Http })),
     ];
     Ok(Cluster {
+        victims: Some(Box::new(victims)),
         readers: readers.into(),
         commands: Some(redis()),
         conditional: Some((serial::measure as Measure, all.clone())),
