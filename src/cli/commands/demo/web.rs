@@ -177,6 +177,9 @@ impl WebDemo {
             Action::Slow { node, on } => {
                 let delay = on.then_some(SLOWDOWN * nodes.timeout_factor);
                 nodes.links().set_delay(nodes.addr(nodes.find(&node)?), delay);
+                if load.is_running() {
+                    self.restart_load();
+                }
             }
             Action::Add { zone } => {
                 if !ZONES.contains(&zone.as_str()) {
@@ -187,14 +190,23 @@ impl WebDemo {
                     load.add(nodes.name(at), nodes.addr(at));
                 }
             }
-            Action::Load { on } => {
-                load.stop();
-                if on {
-                    nodes.all().for_each(|at| load.add(nodes.name(at), nodes.addr(at)));
-                }
-            }
+            Action::Load { on: true } => self.restart_load(),
+            Action::Load { on: false } => load.stop(),
         }
         Ok(())
+    }
+
+    /// Gives each node a client. That of a slow node moves to another, as one with several endpoints
+    /// would. So the plots show what the slow node costs the clients of the others.
+    fn restart_load(&mut self) {
+        let WebDemo { nodes, load } = self;
+        load.stop();
+        let is_fast = |at: &usize| nodes.links().delay(nodes.addr(*at)).is_none();
+        let substitute = nodes.all().filter(|at| nodes.runs(*at)).find(is_fast);
+        for at in nodes.all() {
+            let endpoint = Some(at).filter(is_fast).or(substitute).unwrap_or(at);
+            load.add(nodes.name(at), nodes.addr(endpoint));
+        }
     }
 
     fn state(&self) -> State<'_> {

@@ -6,7 +6,7 @@
 //!
 //! | cause | delay |
 //! |---|---|
-//! | pauses | the second longest pause of the last 10 s, counting about one a second |
+//! | pauses | the second longest pause of the last 10 to 20 s, counting about one a second |
 //! | disk | the time of an fsync, as the server has last reported it |
 //! | link | the shortest round trip of the heartbeats of the last 2 s, less the distance to other zones |
 //!
@@ -39,8 +39,11 @@ const WARM_UP_TIME: Duration = Duration::from_secs(5);
 /// members that were heard in this time are a random sample.
 const SAMPLE_LIFETIME: Duration = Duration::from_secs(2);
 const MAX_ROUND_TRIPS: usize = 16;
-/// For how long a pause counts.
-const PAUSE_LIFETIME: Duration = Duration::from_secs(10);
+/// A pause counts for this many times its length, within these bounds. Long pauses delay as many requests
+/// as short ones do that come more often.
+const PAUSE_LIFETIME_FACTOR: u32 = 50;
+const PAUSE_LIFETIME_MIN: Duration = Duration::from_secs(10);
+const PAUSE_LIFETIME_MAX: Duration = Duration::from_secs(20);
 /// Pauses within this time count as one, because one disturbance may cause several.
 const PAUSE_SPACING: Duration = Duration::from_millis(900);
 /// Two pauses of this many times [`SLOW_LATENCY_MIN`] are steady. Healthy machines now and then have two
@@ -86,8 +89,13 @@ struct Sample {
 struct Pauses(VecDeque<Sample>);
 
 impl Pauses {
+    fn counts(pause: &Sample, now: Now) -> bool {
+        let lifetime = pause.delay.saturating_mul(PAUSE_LIFETIME_FACTOR);
+        now < pause.at + lifetime.clamp(PAUSE_LIFETIME_MIN, PAUSE_LIFETIME_MAX)
+    }
+
     fn record(&mut self, pause: Sample) {
-        self.0.retain(|it| pause.at < it.at + PAUSE_LIFETIME);
+        self.0.retain(|it| Pauses::counts(it, pause.at));
         match self.0.back_mut().filter(|last| pause.at < last.at + PAUSE_SPACING) {
             Some(last) => last.delay = last.delay.max(pause.delay),
             None => self.0.push_back(pause),
@@ -96,7 +104,7 @@ impl Pauses {
 
     /// The length that at least `count` recent pauses have reached.
     fn reached_by(&self, count: usize, now: Now) -> Duration {
-        let recent = self.0.iter().filter(|it| now < it.at + PAUSE_LIFETIME);
+        let recent = self.0.iter().filter(|it| Pauses::counts(it, now));
         let mut lengths = Vec::from_iter(recent.map(|it| it.delay));
         lengths.sort_unstable();
         lengths.into_iter().nth_back(count - 1).unwrap_or_default()

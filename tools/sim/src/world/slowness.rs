@@ -29,7 +29,7 @@ const WARM_UP: Duration = Duration::from_secs(6);
 /// From when on no call may wait for the slow node.
 const YIELDED_WITHIN: Duration = Duration::from_secs(10);
 /// How long it may take until a node that is well again is no longer slow.
-const RECOVERED_WITHIN: Duration = Duration::from_secs(45);
+const RECOVERED_WITHIN: Duration = Duration::from_secs(55);
 /// How long it may take after a mishap until the keys are where they belong. A failed handover is
 /// tried again after a backoff, and a node that has restarted must measure itself anew.
 const SETTLED_WITHIN: Duration = Duration::from_secs(15);
