@@ -16,11 +16,11 @@ use ringdove_protocol::wire::{Fetch, Options, PeerMessage};
 use crate::shard::core::Core;
 use crate::shard::replies::Head;
 
-/// A replica is silent if it has sent nothing for this long after a probe. Gossip needs more than a
-/// second to declare it down.
-const SILENT_AFTER: Duration = Duration::from_millis(400);
-/// The same for a replica in another zone.
-const FAR_SILENT_AFTER: Duration = Duration::from_millis(700);
+/// A replica is silent if it has sent nothing for this long after a probe. That outlasts a pause of 400 ms
+/// and the backlog that follows it. Gossip needs more than a second to declare a member down.
+const SILENT_AFTER: Duration = Duration::from_millis(700);
+/// The same for a slow member, which is about to hand its keys over in order.
+const SLOW_SILENT_AFTER: Duration = Duration::from_millis(1_400);
 
 /// What decides the order of the replicas for a request.
 #[derive(Debug, Clone, Copy)]
@@ -155,8 +155,8 @@ pub(in crate::shard) fn can_coordinate(core: &Core, slot: Slot, scope: Scope) ->
 /// Whether a replica has left a probe unanswered for too long.
 pub(super) fn is_silent(core: &Core, replica: MemberNumber) -> bool {
     core.peers.probed_at(replica).is_some_and(|at| {
-        let is_near = core.view.as_ref().is_some_and(|view| view.is_near(replica));
-        let patience = if is_near { SILENT_AFTER } else { FAR_SILENT_AFTER };
+        let is_slow = core.view.as_ref().is_some_and(|view| view.slow.contains(&replica));
+        let patience = if is_slow { SLOW_SILENT_AFTER } else { SILENT_AFTER };
         at + patience * core.config.timeout_factor <= core.now.elapsed
     })
 }
