@@ -60,6 +60,8 @@ const PINNED: &[(Rule, u64)] = &[
     (Rule::HearingOutranksRumour, 2),
     (Rule::HandOver, 0),
     (Rule::HandBack, 7),
+    (Rule::YieldKeys, 0),
+    (Rule::YieldByHandover, 0),
     (Rule::ConfirmAfterArrival, 6),
     (Rule::ConfirmNoOp, 0),
     (Rule::AwaitReplicas, 750),
