@@ -26,7 +26,7 @@ use super::control_disk::ControlDisk;
 use super::control_links::ControlLinks;
 use super::datagrams::{Datagrams, Packet};
 use super::dial::Dialler;
-use super::disk_room::{backfill_allowances, within_quota};
+use super::disk_room::{RecentGrowth, backfill_allowances, within_quota};
 use super::hint_notice::HintNotice;
 use super::redis_notices;
 use crate::server::actor_gc::fence_on_all_shards;
@@ -90,6 +90,7 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) refusal_reports: RefusalReports,
     pub(in crate::server) next_space_check: Duration,
     pub(in crate::server) hint_notice: HintNotice,
+    pub(in crate::server) recent_growth: RecentGrowth,
     /// How much the log grew lately.
     pub(in crate::server) growth: LogGrowth,
     /// The roster from which the drivers have their topology.
@@ -317,13 +318,15 @@ impl ControlLoop {
         // The shards may have checked more recently.
         let lacks_headroom = shards.iter().any(|it| it.lacks_headroom);
         let free = if lacks_headroom { Some(0) } else { self.free_bytes() };
+        let used: u64 = shards.iter().map(|it| it.used).sum();
+        let growth = self.recent_growth.measure(used);
         self.control.set_disk_space(free.map(|free| DiskSpace {
-            used_kib: shards.iter().map(|it| it.used).sum::<u64>() >> 10,
+            used_kib: used >> 10,
             room_kib: free.saturating_sub(kept_free) >> 10,
         }));
         self.hint_notice.update(&self.context);
         let Some(view) = self.context.view() else { return };
-        let room = |member| self.control.disk_room(member);
+        let room = |member| Some(self.control.disk_room(member)?.saturating_sub(growth));
         let allowances = Arc::new(backfill_allowances(&view, self.context.shards, room));
         for driver in self.context.drivers.iter() {
             driver.complete(Completion::Backfill(Arc::clone(&allowances)));

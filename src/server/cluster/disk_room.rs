@@ -3,7 +3,7 @@
 //!
 //! Not here: measuring the free space (`control_disk`), and finding a quota (`storage`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use ringdove_protocol::ring::{MemberNumber, View};
 
@@ -14,6 +14,25 @@ use crate::server::queues::inbox::Mailbox;
 const ROOM_DIVISOR: u64 = 6;
 /// The least that they may write in a second while there is any room, so that it is used up in the end.
 const BACKFILL_BYTES_MIN: u64 = 512 << 10;
+
+/// How many measurements, one a second, cover the age of a member's figure.
+const MEASUREMENTS: usize = 5;
+
+/// How much this node's data have grown in the last seconds. A member's last report does not include
+/// those writes yet, although its disk has probably got as many.
+#[derive(Debug, Default)]
+pub(in crate::server) struct RecentGrowth(VecDeque<u64>);
+
+impl RecentGrowth {
+    /// Records the bytes that the data take now, and returns their recent growth.
+    pub(super) fn measure(&mut self, used: u64) -> u64 {
+        if self.0.len() == MEASUREMENTS {
+            self.0.pop_front();
+        }
+        self.0.push_back(used);
+        used.saturating_sub(self.0[0])
+    }
+}
 
 /// The free bytes of this node's disk, given those that the file system reports. They are fewer
 /// if a shard has met a quota.
@@ -39,4 +58,16 @@ pub(super) fn backfill_allowances(
         Some(room) => (room / ROOM_DIVISOR).max(BACKFILL_BYTES_MIN).div_ceil(writers),
     };
     view.ring.members.iter().map(|member| (member.number, allowance(member.number))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn growth_counts_until_the_members_have_reported_it() {
+        let mut growth = RecentGrowth::default();
+        let found = [10, 40, 50, 50, 50, 50, 50, 20].map(|used| growth.measure(used));
+        assert_eq!(found, [0, 30, 40, 40, 40, 10, 0, 0]);
+    }
 }
