@@ -44,7 +44,7 @@ test('nodes are loaded, slowed, killed, restarted and added, and links are cut',
   await row('e').getByRole('cell', { name: /iB.* free/ }).waitFor();
   await press(page, 'Slow down b');
   await row('b').getByText('slow', { exact: true }).waitFor();
-  await page.getByText('Check the CPU limit of b').waitFor();
+  await page.getByText(/^Check the CPU limit of b/).waitFor();
   await press(page, 'Speed up b');
 
   await press(page, 'Kill c');

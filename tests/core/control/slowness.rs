@@ -145,7 +145,7 @@ fn every_kind_of_slowness_is_known_to_all_members_within_8_s() {
 fn rare_pauses_count_if_they_delay_a_hundredth_of_the_routed_writes() {
     for length_ms in [100, 200, 300, 400] {
         // A third of the writes go to the member.
-        let every_ms = length_ms * 100 / 3;
+        let every_ms = length_ms / 3 * 100;
         let mut net = cluster(1, 3);
         run(&mut net, every_ms * 2 + 4000, &[1], Fault::Pauses { length_ms, every_ms });
         assert_slow(&net, &[1], &format!("{length_ms} ms"));

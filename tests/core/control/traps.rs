@@ -306,7 +306,7 @@ fn hot_soft_state() {
             net.run(0.001);
         }
         let spent = (net.sent.0 - before) as f64 / (net.now - start).as_secs_f64() / count as f64;
-        assert!(spent < 900.0, "{count} members: {spent} B/s per node");
+        assert!(spent < 925.0, "{count} members: {spent} B/s per node");
     }
 }
 

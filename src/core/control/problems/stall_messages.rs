@@ -37,7 +37,7 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
             format!("{name} cannot send data to {other}, although this node reaches both."),
             "If a third replica fails, their keys have no quorum.".to_owned(),
             format!(
-                "Check the network between them, and whether {other} keeps up with its load. Ask {name} for the details, with the same command."
+                "Check the network between them, and the load of {other}. Run the same command at {name} for details."
             ),
         ],
         _ => return None,

@@ -156,7 +156,13 @@ impl Forwards {
         let deadline = due + timeout;
         let patience = timeout / core.config.hedge_divisor;
         // A watch waits for a change, and a read with a floor may wait for a write.
-        let has_floor = matches!(&request, Request::Get(read) if !read.get.floor.is_empty());
+        let has_floor = match &request {
+            Request::Get(read) => !read.get.floor.is_empty(),
+            Request::Put(_)
+            | Request::Operation(_)
+            | Request::Question(_)
+            | Request::Cluster(_) => false,
+        };
         let timed = Timed::of_forwarded(level, options, !is_safe_to_retry)
             .filter(|_| wait_until.is_none() && !has_floor);
         let wake = due + self.first_wait(core, FirstWait { options, timed, patience }, &replicas);

@@ -316,7 +316,7 @@ impl LatencyCause {
     /// The cause in words, to follow "because of".
     pub fn words(self) -> &'static str {
         match self {
-            LatencyCause::Other => "a cause that this release does not know",
+            LatencyCause::Other => "an unknown cause",
             LatencyCause::Pauses => "its pauses",
             LatencyCause::Disk => "its disk",
             LatencyCause::Link => "its link",
