@@ -284,7 +284,7 @@ impl Execution<'_> {
             .unwrap_or_else(|| self.core.stamp())
             .min(deadline.unwrap_or(u64::MAX));
         let ttl_ms = deadline.map(|at| at.saturating_sub(stamp));
-        Meta { operation: 0, stamp, writer: self.request.writer.clone(), ttl_ms, context }
+        Meta { operation: 0, stamp, writer: self.writer.to_owned(), ttl_ms, context }
     }
 
     /// Writes a value in place of those that its context covers, and returns its dot and metadata.
@@ -313,7 +313,7 @@ impl Execution<'_> {
     pub(super) fn apply(&mut self, key: Key, delta: Delta<Value>) {
         if let Some(stamp) = self.version_stamp {
             self.core.stamp_of_version();
-            let author = Authorship { stamp, writer: &self.request.writer };
+            let author = Authorship { stamp, writer: self.writer };
             let reserved = |dot: Dot| Dot::new(dot.actor, dot.counter - 1);
             for (name, version) in versions_of(&key, &delta, author, reserved) {
                 self.apply_one(name, version);

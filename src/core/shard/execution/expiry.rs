@@ -14,7 +14,8 @@ use ringdove_protocol::causality::{Delta, Dot, Entry, Meta, Renewal, Value, late
 use ringdove_protocol::key::Key;
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::types::{
-    DataType, Section, Subkey, TtlChange, TtlRecord, TtlRecords, base_of, missed_renewal,
+    DataType, EXPIRY_WRITER, Section, Subkey, TtlChange, TtlRecord, TtlRecords, base_of,
+    missed_renewal,
 };
 
 use super::{ENDED_AT, Execution, Hidden, Progress, Stop, Visible};
@@ -161,8 +162,24 @@ impl Execution<'_> {
         Ok(())
     }
 
+    /// Runs `remove` under the name of expiry, if the bucket keeps history. A client whose command has only
+    /// met an expired value has not changed the key, and a revert must not spare that delete as the client's.
+    pub(super) fn as_expiry<R>(&mut self, remove: impl FnOnce(&mut Self) -> R) -> R {
+        let client = self.writer;
+        if self.version_stamp.is_some() {
+            self.writer = EXPIRY_WRITER;
+        }
+        let result = remove(self);
+        self.writer = client;
+        result
+    }
+
     /// Deletes all that has expired.
     pub(in crate::shard) fn delete_expired(&mut self, progress: &mut Progress) -> Result<(), Stop> {
+        self.as_expiry(|it| it.delete_expired_from(progress))
+    }
+
+    fn delete_expired_from(&mut self, progress: &mut Progress) -> Result<(), Stop> {
         let mut last_deadline = None;
         if let Some(ttl_records) = self.ttl_records_if_due()? {
             if progress.cursor.is_some() {

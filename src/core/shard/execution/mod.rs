@@ -183,6 +183,8 @@ pub(super) struct Execution<'a> {
     draft: &'a mut Draft,
     /// The stamp of the versions that the writes get, if the key's bucket keeps history.
     version_stamp: Option<u64>,
+    /// The name under which it writes: the client's, except in [`Execution::as_expiry`].
+    writer: &'a str,
     /// How many more members may be visited before a pause.
     steps: usize,
     /// How many steps there were at first.
@@ -220,6 +222,7 @@ impl<'a> Execution<'a> {
             restart: Restart::Before(draft.deltas.len()),
             done: Done::default(),
             version_stamp: core.retention(key.as_bytes()).map(|_| core.stamp()),
+            writer: &request.writer,
             core,
             key,
             token,

@@ -7,7 +7,7 @@
 //! Invariant: no turn shows a part of a collection, or anything that an earlier turn found expired.
 
 use ringdove_protocol::rules::{Rule, holds};
-use ringdove_protocol::types::{Subkey, TtlRecords};
+use ringdove_protocol::types::{EXPIRY_WRITER, Subkey, TtlRecords};
 
 use super::{ENDED_AT, Execution, Hidden, Progress, Stop, Visible};
 use crate::shard::replies::sizes::{DOT_BYTES, set_bytes};
@@ -20,8 +20,8 @@ impl Execution<'_> {
     pub(super) fn deletable_entries(&self) -> Option<usize> {
         let entries = self.collection()?.entries() as usize;
         let copies = 1 + u64::from(self.version_stamp.is_some());
-        let overhead =
-            2 * set_bytes(self.clock()) + 16 * DOT_BYTES + self.request.writer.len() as u64;
+        let writer_bytes = self.request.writer.len().max(EXPIRY_WRITER.len()) as u64;
+        let overhead = 2 * set_bytes(self.clock()) + 16 * DOT_BYTES + writer_bytes;
         let mut room =
             (self.core.config.frame_values_max / FRAME_SHARE).checked_sub(self.draft.bytes);
         let subkeys = self.subkeys(&Subkey::first_position(self.key)).take(self.steps);
@@ -48,7 +48,7 @@ impl Execution<'_> {
     /// Ends a collection that has expired, and reports that unless it was ended before.
     fn end_expired_collection(&mut self) -> Result<(), Stop> {
         let deltas_before = self.draft.deltas.len();
-        self.end_collection()?;
+        self.as_expiry(Self::end_collection)?;
         if self.draft.deltas.len() > deltas_before {
             self.note_expired(None);
         }
