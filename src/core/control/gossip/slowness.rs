@@ -37,13 +37,13 @@ const CONFIRMATION_TIME: Duration = Duration::from_secs(3);
 const WARM_UP_TIME: Duration = Duration::from_secs(5);
 /// For how long a round trip counts, and the latency that a member has reported. In a large cluster, the
 /// members that were heard in this time are a random sample.
-const SAMPLE_LIFETIME: Duration = Duration::from_secs(2);
+const SAMPLE_TTL: Duration = Duration::from_secs(2);
 const MAX_ROUND_TRIPS: usize = 16;
 /// A pause counts for this many times its length, within these bounds. Long pauses delay as many requests
 /// as short ones do that come more often.
-const PAUSE_LIFETIME_FACTOR: u32 = 50;
-const PAUSE_LIFETIME_MIN: Duration = Duration::from_secs(10);
-const PAUSE_LIFETIME_MAX: Duration = Duration::from_secs(20);
+const PAUSE_TTL_FACTOR: u32 = 50;
+const PAUSE_TTL_MIN: Duration = Duration::from_secs(10);
+const PAUSE_TTL_MAX: Duration = Duration::from_secs(20);
 /// Pauses within this time count as one, because one disturbance may cause several.
 const PAUSE_SPACING: Duration = Duration::from_millis(900);
 /// Two pauses of this many times [`SLOW_LATENCY_MIN`] are steady. Healthy machines now and then have two
@@ -90,8 +90,8 @@ struct Pauses(VecDeque<Sample>);
 
 impl Pauses {
     fn counts(pause: &Sample, now: Now) -> bool {
-        let lifetime = pause.delay.saturating_mul(PAUSE_LIFETIME_FACTOR);
-        now < pause.at + lifetime.clamp(PAUSE_LIFETIME_MIN, PAUSE_LIFETIME_MAX)
+        let ttl = pause.delay.saturating_mul(PAUSE_TTL_FACTOR);
+        now < pause.at + ttl.clamp(PAUSE_TTL_MIN, PAUSE_TTL_MAX)
     }
 
     fn record(&mut self, pause: Sample) {
@@ -144,7 +144,7 @@ impl Link {
     /// The delay that the ways to all members have in common. That of a single way may be the fault of
     /// its other end.
     fn delay(&self, now: Now) -> Duration {
-        let recent = self.round_trips.iter().filter(|(_, it)| now < it.at + SAMPLE_LIFETIME);
+        let recent = self.round_trips.iter().filter(|(_, it)| now < it.at + SAMPLE_TTL);
         let first = recent.clone().next().map(|(member, _)| member);
         let has_several = recent.clone().any(|(member, _)| Some(member) != first);
         recent.map(|(_, it)| it.delay).min().filter(|_| has_several).unwrap_or_default()
@@ -311,7 +311,7 @@ impl Membership {
     pub fn latency_of_others(&self, member: MemberNumber, now: Now) -> Option<u16> {
         let is_fresh = |other: &MemberNumber| {
             let heard = self.others.get(other).map_or(Some(now), |known| known.last_heard);
-            heard.is_some_and(|heard| now < heard + SAMPLE_LIFETIME)
+            heard.is_some_and(|heard| now < heard + SAMPLE_TTL)
         };
         let others = self.by_age.iter().copied().filter(|it| *it != member).filter(is_fresh);
         let mut latencies = Vec::from_iter(others.filter_map(|it| Some(self.latency_of(it)?.ms)));

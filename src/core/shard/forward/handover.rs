@@ -25,6 +25,7 @@ use ringdove_protocol::wire::{
     Decline, FailureReason, LaneCheck, PeerMessage, Response, WaitMessage,
 };
 
+use super::router::longest_hold;
 use crate::shard::core::Core;
 use crate::shard::core::handover_marks::MemberSlots;
 use crate::shard::in_flight::client_routes::Snapshot;
@@ -34,15 +35,13 @@ use crate::shard::replies::Head;
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// How long a node that returns waits for all members to be up. They dial it at least every second.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a node waits for the acknowledgements, while its peers' clients wait too.
-const ACKNOWLEDGEMENT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long it waits before it tries again to yield or to take its keys back. The time doubles with each
+/// How long a node waits before it tries again to yield or to take its keys back. The time doubles with each
 /// failure, because clients wait during each attempt.
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// The interval at which a yield is announced, and the time after which a peer forgets it.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
-const ANNOUNCEMENT_LIFETIME: Duration = Duration::from_secs(5);
+const ANNOUNCEMENT_TTL: Duration = Duration::from_secs(5);
 /// The request ID of an announcement. The IDs above it belong to the checks of lanes.
 pub(in crate::shard) const ANNOUNCEMENT_ID: u64 = LaneCheck::REQUEST - (1 << u16::BITS);
 /// The ID of the notice that a shard gives itself, in order to hold back its own clients.
@@ -144,7 +143,7 @@ impl Handovers {
         self.send_notices(core, view);
         core.handover_marks.hold(own_slots(core, view), OWN_NOTICE);
         self.own = OwnHandover::AwaitsAcknowledgements {
-            until: core.now.elapsed + ACKNOWLEDGEMENT_TIMEOUT * core.config.timeout_factor,
+            until: core.now.elapsed + acknowledgement_timeout(core),
             earlier: core.client_routes.snapshot(),
         };
     }
@@ -196,7 +195,7 @@ impl Handovers {
 
     /// Handles a peer's announcement that its shard for a slot has yielded.
     pub(in crate::shard) fn on_announcement(core: &mut Core, from: MemberNumber, slot: Slot) {
-        let until = core.now.elapsed + ANNOUNCEMENT_LIFETIME * core.config.timeout_factor;
+        let until = core.now.elapsed + ANNOUNCEMENT_TTL * core.config.timeout_factor;
         core.handover_marks.mark_yielded(slots_of_peer(core, from, slot), until);
     }
 
@@ -302,6 +301,13 @@ impl Handovers {
             core.send(member, head, PeerMessage::Declined(Decline::Unsettled));
         }
     }
+}
+
+/// How long a node waits for the acknowledgements, while its peers' clients wait too. Serial operations
+/// that are queued behind a slow link need all the time that there is, but the release must come before the
+/// peers' routers pass the node by.
+fn acknowledgement_timeout(core: &Core) -> Duration {
+    longest_hold(core) * 9 / 10
 }
 
 /// Each peer that is up, with one slot for each of its shards that has slots of this shard. The slot of a

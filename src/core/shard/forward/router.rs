@@ -46,6 +46,11 @@ pub(in crate::shard) struct Router {
     next_retry: Duration,
 }
 
+/// The longest time for which a request is held back for a replica. It then goes to the next one.
+pub(super) fn longest_hold(core: &Core) -> Duration {
+    core.config.timeout_default / core.config.hedge_divisor
+}
+
 impl Router {
     /// How many requests are held back.
     pub(in crate::shard) fn len(&self) -> usize {
@@ -87,7 +92,7 @@ impl Router {
             return core.refuse(ReplyTo::Client(origin), token, reason);
         }
         // A request with a short timeout cannot wait until a replica counts as silent.
-        let patience = timeout.min(core.config.timeout_default) / core.config.hedge_divisor;
+        let patience = longest_hold(core).min(timeout / core.config.hedge_divisor);
         let is_impatient = now >= arrived + patience;
         let is_probed = |it: MemberNumber| core.peers.probed_at(it).is_some();
         let is_awaited = |it: MemberNumber| is_probed(it) || core.handover_marks.is_held(it);

@@ -34,6 +34,13 @@ impl Observer for Views {
     }
 }
 
+/// A view that was published while this process of a node was paused.
+struct QueuedView {
+    node: usize,
+    start: u64,
+    view: View,
+}
+
 /// The control machines of all nodes, and what their servers keep.
 pub(super) struct ControlPlane {
     pub(super) machines: Machines<Views>,
@@ -49,6 +56,8 @@ pub(super) struct ControlPlane {
     pub(super) slowdown: Option<Slowdown>,
     /// A node whose shards do not learn yet whether it is slow, so that clients can be busy when they do.
     pub(super) withheld_verdict: Option<usize>,
+    /// The views that wait for paused shards.
+    queued_views: Vec<QueuedView>,
 }
 
 impl ControlPlane {
@@ -72,6 +81,7 @@ impl ControlPlane {
             sick_node: 0,
             slowdown: None,
             withheld_verdict: None,
+            queued_views: Vec::new(),
         }
     }
 
@@ -182,6 +192,11 @@ impl World {
         if view.ring.epoch != self.cluster.ring.epoch {
             return self.cluster.violate("ring", "it has changed without a reason".to_owned());
         }
+        let process = self.cluster.nodes[node].process.as_ref();
+        if let Some(start) = process.filter(|it| it.paused.is_some()).map(|it| it.start) {
+            let queued = QueuedView { node, start, view: view.clone() };
+            return self.control_plane().queued_views.push(queued);
+        }
         let is_withheld = self.control_plane().withheld_verdict == Some(node);
         let it = &mut self.cluster.nodes[node];
         if !is_withheld {
@@ -199,6 +214,18 @@ impl World {
             for member in newly_down {
                 self.close_lanes(node, self.cluster.nodes.index_of(member));
             }
+        }
+    }
+
+    /// Resumes a paused node, whose shards then get the views that have been published meanwhile.
+    pub(super) fn resume(&mut self, node: usize, start: u64) {
+        self.cluster.resume(node, start);
+        let Some(control) = &mut self.control else { return };
+        let is_due = |it: &mut QueuedView| it.node == node && it.start == start;
+        let views = Vec::from_iter(control.queued_views.extract_if(.., is_due));
+        if self.cluster.nodes[node].runs(start) {
+            views.iter().for_each(|it| self.give_view(node, &it.view));
+            self.carry_out_control();
         }
     }
 

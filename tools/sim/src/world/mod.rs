@@ -315,7 +315,7 @@ impl World {
             SimEvent::NewEpoch(report) => self.give_new_epoch(report),
             SimEvent::Learn { node } => self.learn(node),
             SimEvent::Fault => self.fault(),
-            SimEvent::Resume { node, start } => self.cluster.resume(node, start),
+            SimEvent::Resume { node, start } => self.resume(node, start),
             SimEvent::Recover { node } => self.cluster.nodes[node].slowdown = 1,
             SimEvent::Flap { a, b, left } => self.faults.flap(&mut self.cluster, a, b, left),
             SimEvent::FreeSpace { node } => make_room(&mut self.cluster, node),
