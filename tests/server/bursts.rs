@@ -92,6 +92,30 @@ fn fifty_writes_of_4_mb_at_one_node_all_succeed() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
+fn writes_with_large_replies_wait_while_earlier_replies_are_unread() {
+    const COUNT: usize = 24;
+    // The client buffers have 32 MiB, and the replies take more than four times as much.
+    let cluster = start_with_memory(&[1], 256 * MIB, None);
+    let mut clients = Vec::from_iter((0..COUNT).map(|_| Redis::to(cluster.addrs[0])));
+    for (number, redis) in clients.iter_mut().enumerate() {
+        redis.send_raw(&encoded(&set(number, 6 * MIB)));
+        assert_eq!(redis.reply(), Reply::Simple("OK".to_owned()));
+    }
+    for (number, redis) in clients.iter_mut().enumerate() {
+        redis.send_raw(&encoded(&[b"GETDEL".to_vec(), format!("key-{number}").into_bytes()]));
+    }
+    std::thread::scope(|scope| {
+        for (number, mut redis) in clients.into_iter().enumerate() {
+            scope.spawn(move || {
+                std::thread::sleep(Duration::from_secs(2));
+                assert!(redis.reply() == Reply::Bulk(value(number, 6 * MIB)), "key {number}");
+            });
+        }
+    });
+}
+
+#[test]
 fn the_largest_value_gets_through_small_nodes_with_many_shards() {
     let cluster = start_with_memory(&[16, 1], 256 * MIB, None);
     // At the first node, a shard's share of the memory for requests is 2 MiB. It gets a copy of each

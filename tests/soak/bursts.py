@@ -33,6 +33,7 @@ NODE_MEMORY = 256 * MIB
 # How long one round of a burst may take, in seconds.
 PATIENCE = 120
 LARGEST = b"." * (8 * MIB)
+PIECE_BYTES = 256 << 10
 MEDIUM = b"." * 200_000
 
 
@@ -49,6 +50,8 @@ class Clients:
 class Burst:
     shards: int
     clients: Sequence[Clients]
+    # How long a client pauses after each piece of a large value that it reads, in seconds.
+    read_pause: float = 0
 
 
 def names(client: int, count: int) -> list[bytes]:
@@ -86,6 +89,11 @@ def values(value: bytes, pipeline: int, rounds: int) -> Callable[[int], list[lis
     return pipelines
 
 
+def large_replies_of_writes(client: int) -> list[list[Command]]:
+    key = b"value:%d" % client
+    return [[[b"SET", key, LARGEST]], [[b"SET", key, LARGEST, b"GET"]], [[b"GETDEL", key]]]
+
+
 BURSTS = {
     "many-keys": Burst(1, [Clients(500, many_keys(1_000))]),
     "very-many-keys": Burst(1, [Clients(3, many_keys(100_000))]),
@@ -94,21 +102,26 @@ BURSTS = {
     "transactions": Burst(1, [Clients(300, long_transaction)]),
     "pipelines": Burst(1, [Clients(1_000, values(MEDIUM, pipeline=4, rounds=3))]),
     "mixed-sizes": Burst(4, [Clients(90, values(LARGEST, pipeline=1, rounds=1)), Clients(450, values(MEDIUM, pipeline=1, rounds=3))]),
+    "large-replies": Burst(1, [Clients(30, large_replies_of_writes)], read_pause=0.1),
     "16-shards": Burst(16, [Clients(30, values(LARGEST, pipeline=1, rounds=3))]),
     "64-shards": Burst(64, [Clients(30, values(LARGEST, pipeline=1, rounds=3))]),
 }
 
 
-async def read_reply(reader: asyncio.StreamReader, errors: Counter[str]) -> None:
+async def read_reply(reader: asyncio.StreamReader, errors: Counter[str], pause: float) -> None:
     line = await reader.readuntil(b"\r\n")
     kind, rest = line[:1], line[1:-2]
     if kind == b"-":
         errors[re.sub(r"\d+", "N", rest.decode())[:150]] += 1
     elif kind == b"$" and rest != b"-1":
-        await reader.readexactly(int(rest) + 2)
+        pieces, last = divmod(int(rest) + 2, PIECE_BYTES)
+        for _ in range(pieces):
+            await reader.readexactly(PIECE_BYTES)
+            await asyncio.sleep(pause)
+        await reader.readexactly(last)
     elif kind == b"*":
         for _ in range(int(rest)):
-            await read_reply(reader, errors)
+            await read_reply(reader, errors, pause)
 
 
 def encode(pipeline: Sequence[Command]) -> bytes:
@@ -128,7 +141,7 @@ async def run_clients(burst: Burst, node: Node) -> Counter[str]:
             writer.write(encoded)
             async with asyncio.timeout(PATIENCE):
                 for _ in pipeline:
-                    await read_reply(reader, errors)
+                    await read_reply(reader, errors, burst.read_pause)
         except TimeoutError:
             errors["no reply"] += 1
         except (OSError, asyncio.IncompleteReadError):

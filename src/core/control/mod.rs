@@ -197,6 +197,11 @@ impl Control {
                     members.lane(member, open, self.core.me.now, &mut self.core.effects);
                 }
             }
+            Event::LaneMoved(member) => {
+                if let Phase::Member(members) = &mut self.core.phase {
+                    members.on_lane_moved(member);
+                }
+            }
             Event::LaneChecked(member, serial) => {
                 if let Phase::Member(members) = &mut self.core.phase {
                     members.on_lane_checked(self.core.me.now, member, serial);

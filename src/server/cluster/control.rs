@@ -428,6 +428,7 @@ impl ControlLoop {
                     self.step(Event::Lane(member, false));
                 }
             }
+            ControlEvent::LaneMoved(member) => self.step(Event::LaneMoved(member)),
             ControlEvent::LaneChecked(member, serial) => {
                 self.step(Event::LaneChecked(member, serial))
             }

@@ -541,7 +541,12 @@ impl Connection {
                 }
                 self.unparsed.reserve_exact(whole - self.unparsed.len());
             }
-            return self.fill_large(whole, counters);
+            let before = self.unparsed.len();
+            let filled = self.fill_large(whole, counters);
+            if let Role::Lane(lane) = &mut self.role {
+                lane.buffers.has_moved_large |= self.unparsed.len() > before;
+            }
+            return filled;
         }
         let kept = self.unparsed.len();
         let most = if self.to_skip > 0 { self.to_skip } else { kept + self.read_bytes() };

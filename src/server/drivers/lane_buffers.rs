@@ -39,6 +39,9 @@ pub(in crate::server) struct LaneBuffers {
     arriving: Option<ArrivingFrame>,
     /// Since when the socket has taken nothing, although bytes wait.
     blocked_since: Option<Instant>,
+    has_unsent_large: bool,
+    /// Whether a part of a large frame has been sent or read since the last check of the lane.
+    pub(super) has_moved_large: bool,
     /// Why the last write has failed.
     pub(super) write_error: Option<String>,
     _open: Reservation,
@@ -76,6 +79,8 @@ impl LaneBuffers {
             unsent: member.small.empty_reservation(),
             arriving: None,
             blocked_since: None,
+            has_unsent_large: false,
+            has_moved_large: false,
             write_error: None,
             node: Arc::clone(node),
             member,
@@ -113,14 +118,16 @@ impl LaneBuffers {
         self.arriving.as_ref().is_some_and(|frame| frame.bytes() == 0)
     }
 
-    /// Takes the room of the frame that has just arrived, if it was large.
-    pub(super) fn take_arrived(&mut self) -> Option<ArrivingFrame> {
+    /// Notes that a frame of this size has arrived, and takes its room if it had to ask for any.
+    pub(super) fn on_arrived(&mut self, frame_bytes: usize) -> Option<ArrivingFrame> {
+        self.has_moved_large |= frame_bytes >= LARGE_FRAME_BYTES;
         self.arriving.take()
     }
 
     /// Appends a large frame to the lane's output. It counts for the member until it is sent.
-    pub(super) fn queue_large(&self, frame: Bytes, out: &mut Chunks) {
-        let _reservations = [reserved(&self.member.large, frame.len())];
+    pub(super) fn queue_large(&mut self, frame: Bytes, out: &mut Chunks) {
+        self.has_unsent_large = true;
+        let _reservations = [self.member.reserve_large(frame.len())];
         out.push_shared(Bytes::from_owner(Counted { bytes: frame, _reservations }));
     }
 
@@ -135,6 +142,8 @@ impl LaneBuffers {
     /// Counts what a write to the socket has left.
     pub(super) fn on_written(&mut self, written: Written<'_>) {
         let Written { out, unsent, has_moved, error } = written;
+        self.has_moved_large |= has_moved && self.has_unsent_large;
+        self.has_unsent_large = out.shared_bytes() > 0;
         self.write_error = error.map(io::Error::to_string);
         self.blocked_since = match unsent > 0 {
             true => self.blocked_since.filter(|_| !has_moved).or_else(|| Some(Instant::now())),

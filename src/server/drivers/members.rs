@@ -200,14 +200,19 @@ impl Driver {
         // Full checks would add most to the lanes that are late already, or busy with a copy.
         let is_repeated =
             std::mem::replace(&mut lane.last_check, check.request()) == check.request();
+        let has_moved = std::mem::take(&mut lane.buffers.has_moved_large);
         if std::mem::take(&mut lane.copied_since_check) >= LaneCheck::BYTES
             || is_repeated
             || now < lane.next_full_check
         {
-            return self.send(member, check.short_frame(epoch));
+            self.send(member, check.short_frame(epoch));
+        } else {
+            lane.next_full_check = now + FULL_CHECK_INTERVAL;
+            check.frames(epoch).for_each(|frame| self.send(member, frame));
         }
-        lane.next_full_check = now + FULL_CHECK_INTERVAL;
-        check.frames(epoch).for_each(|frame| self.send(member, frame));
+        if has_moved {
+            self.context.control.lane_moved(member);
+        }
     }
 
     /// A slot of this shard. In a frame that is about no key, it only chooses the lane.
@@ -249,7 +254,7 @@ impl Driver {
     ) {
         self.context.counters.lane_frames.add_single_writer(1);
         if let Ok(Some(header)) = wire::peek(&frame) {
-            self.keep_room_of_frame(at, header.token);
+            self.keep_room_of_frame(at, header.token, frame.len());
         }
         if !self.link_allows(at, member, Direction::From) {
             return self.context.counters.frames_lost.increment();

@@ -13,14 +13,18 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::{Duration, Instant};
 
-use ringdove_core::shard::{Budget, SharedLimit};
+use ringdove_core::shard::{BUSY_LANE_BYTES, Budget, Reservation, SharedLimit};
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::FRAME_BYTES_MAX;
 
 /// The most bytes of large frames for one member on any machine. More would delay its other frames
 /// for so long that forwarded writes time out, and its lanes count as stalled.
 const MEMBER_LARGE_BYTES_MAX: u64 = 16 << 20;
+/// Lanes that have been busy for this long are full. So on a slow link, too, a frame waits only for a
+/// second's worth of others.
+const BUSY_TIME_MAX: Duration = Duration::from_secs(1);
 /// The range of [`LaneMemory::buffer_bytes`].
 const BUFFER_BYTES_MIN: u64 = 16 << 10;
 const BUFFER_BYTES_MAX: u64 = 1 << 20;
@@ -46,6 +50,30 @@ pub(in crate::server) struct MemberMemory {
     /// The small frames that the sockets have had no room for.
     pub(in crate::server) small: Arc<Budget>,
     pub(in crate::server) arriving: SharedLimit,
+    /// When the last large frame was queued for lanes that were not busy.
+    last_idle: Mutex<Instant>,
+}
+
+impl MemberMemory {
+    /// See [`BUSY_LANE_BYTES`].
+    pub(in crate::server) fn is_busy(&self) -> bool {
+        self.large.used() >= BUSY_LANE_BYTES
+    }
+
+    /// Counts a large frame until the reservation is dropped.
+    pub(in crate::server) fn reserve_large(&self, bytes: usize) -> Reservation {
+        if !self.is_busy() {
+            *self.last_idle.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        }
+        let mut reservation = self.large.empty_reservation();
+        reservation.set(bytes as u64);
+        reservation
+    }
+
+    fn has_long_been_busy(&self) -> bool {
+        let last_idle = || *self.last_idle.lock().unwrap_or_else(PoisonError::into_inner);
+        self.is_busy() && last_idle().elapsed() >= BUSY_TIME_MAX
+    }
 }
 
 impl LaneMemory {
@@ -69,6 +97,7 @@ impl LaneMemory {
                 large: Budget::new((limit / 6).min(MEMBER_LARGE_BYTES_MAX)),
                 small: Budget::new(limit / 12),
                 arriving: SharedLimit::new(limit / 16 * 3),
+                last_idle: Mutex::new(Instant::now()),
             });
             members.insert(member, Arc::downgrade(&memory));
             memory
@@ -81,10 +110,10 @@ impl LaneMemory {
         share.clamp(BUFFER_BYTES_MIN, BUFFER_BYTES_MAX) as usize
     }
 
-    /// Whether the lanes take so little that none of them can be full.
+    /// Whether the lanes take so little that none of them can be busy or full.
     #[inline]
     pub(in crate::server) fn is_ample(&self) -> bool {
-        self.all.used() < (self.all.limit() / 12).min(MEMBER_LARGE_BYTES_MAX)
+        self.all.used() < self.all.limit() / 12 && self.large.used() < BUSY_LANE_BYTES
     }
 
     /// Whether a member has no room for a large frame. The first frame always has room.
@@ -92,7 +121,9 @@ impl LaneMemory {
         let frame = FRAME_BYTES_MAX as u64;
         // What one slow member can hold must never fill the lanes of the others.
         let node_max = self.large.limit().saturating_sub(frame).max(member.large.limit() + frame);
-        member.large.used() >= member.large.limit() || self.large.used() > node_max
+        member.large.used() >= member.large.limit()
+            || self.large.used() > node_max
+            || member.has_long_been_busy()
     }
 
     /// Whether a member has no room for a small frame. If many members are slow at once, each gets less.

@@ -67,6 +67,7 @@ pub(in crate::server) enum ControlEvent {
         number: u16,
     },
     LaneChecked(MemberNumber, u16),
+    LaneMoved(MemberNumber),
     Stalled(StallCause),
     /// An operation of this node's disk was slow a short while ago.
     DiskWasSlow,
@@ -143,6 +144,11 @@ impl ControlMailbox {
     /// Reports that a member has answered the check of a lane.
     pub(in crate::server) fn lane_checked(&self, member: MemberNumber, serial: u16) {
         self.send_event(ControlEvent::LaneChecked(member, serial));
+    }
+
+    /// Reports that the check of a lane waits behind large frames, which are moving.
+    pub(in crate::server) fn lane_moved(&self, member: MemberNumber) {
+        self.send_event(ControlEvent::LaneMoved(member));
     }
 
     /// Reports that an operation of this node's disk was slow a short while ago.

@@ -209,6 +209,30 @@ fn a_lane_that_is_seconds_behind_is_named_although_answers_keep_arriving() {
 }
 
 #[test]
+fn a_lane_that_moves_large_frames_is_late_but_stalls_only_when_it_stops() {
+    let mut net = cluster(6, 3);
+    let far = member(&net, 2);
+    let is_late = |net: &Net| net.nodes[0].view.as_ref().expect("founded").silent.contains(&far);
+    for quarter in 0..120 {
+        for at in 0..3 {
+            for (checked, id) in net.nodes[at].checked_lanes.split_off(0) {
+                if (at, checked) != (0, far) {
+                    net.step(at, Event::LaneChecked(checked, id.serial));
+                } else if quarter < 80 {
+                    net.step(at, Event::LaneMoved(far));
+                }
+            }
+        }
+        net.run(0.25);
+        if (20..100).contains(&quarter) {
+            assert!(is_late(&net) && uses(&net, 0, 2), "{quarter}");
+            assert!(finding(&net, 0, "stalled-connection").is_none(), "{quarter}");
+        }
+    }
+    assert!(finding(&net, 0, "stalled-connection").is_some() && !uses(&net, 0, 2));
+}
+
+#[test]
 fn partitions_whose_quorum_hangs_are_unavailable() {
     let mut net = cluster(7, 5);
     // The only partition is on the first three nodes.

@@ -12,6 +12,7 @@ use crate::Fallible;
 use crate::load::{Protocol, REPLY_TIMEOUT, Work};
 use crate::process::{Process, check_interrupted, is_interrupted};
 use crate::stores::Cluster;
+use crate::stores::victim::{Caller, Front, Victim};
 use crate::window::Data;
 
 /// The node pauses for this long in each [`PERIOD`].
@@ -27,27 +28,6 @@ const HEAD: &str = "\
 | store | node that pauses | op | p50 ms | p99 ms | p99.9 ms | p99 ms before it has adapted |
 |---|---|---|---|---|---|---|
 ";
-
-/// A connection that makes one request for the key with this number, and waits for its success.
-pub type Caller = Box<dyn FnMut(&Work<'_>, u32) -> Fallible<()>>;
-
-/// A way to reach a store.
-#[derive(Clone)]
-pub struct Front {
-    /// The name in the table.
-    pub name: &'static str,
-    pub dial: Arc<dyn Fn() -> Fallible<Caller> + Send + Sync>,
-}
-
-/// A node that is paused, and the fronts that are measured meanwhile. They are at another node, unless
-/// all clients must use that one.
-pub struct Victim {
-    /// Its role in the table.
-    pub role: &'static str,
-    /// Its position among the store's processes.
-    pub server: usize,
-    pub fronts: Vec<Front>,
-}
 
 /// The lengths of a measurement's two parts.
 #[derive(Debug, Clone, Copy)]

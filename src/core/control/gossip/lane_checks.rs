@@ -9,6 +9,9 @@
 //! again afterwards. So a lane that was late is *on probation*: it has stalled as soon as it is late again,
 //! and after a stall its member gets writes but coordinates nothing.
 //!
+//! One large frame can take seconds on such a link. A lane that is moving large frames is late, but has
+//! not stalled. If it is late again, its member coordinates nothing, as after a stall.
+//!
 //! Invariant: a lane that has stalled counts as working again only after it has answered in time, and not
 //! before [`RECOVERY_TIME`] has passed. Not here: what follows from a stall (`stalls`).
 
@@ -48,7 +51,8 @@ pub(super) struct LaneChecks {
 #[derive(Debug, Clone, Copy)]
 struct Probation {
     until: Now,
-    follows_stall: bool,
+    /// Whether the lane has stalled, or was late twice.
+    is_relapse: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -56,6 +60,8 @@ struct Check {
     id: CheckId,
     /// How often it has been sent on an open lane.
     sent: u32,
+    /// What `sent` was when the lane last moved a large frame, if it has.
+    moved_at: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -82,10 +88,10 @@ impl LaneChecks {
         self.stalled.contains_key(&member)
     }
 
-    /// The members whose lanes are late, or on probation after a stall. One may appear twice.
+    /// The members whose lanes are late, or on probation after a relapse. One may appear twice.
     pub fn late(&self) -> impl Iterator<Item = MemberNumber> {
         let late = self.unanswered.iter().filter(|(_, check)| check.sent > LATE_REPETITIONS);
-        let on_probation = self.probations.iter().filter(|(_, it)| it.follows_stall);
+        let on_probation = self.probations.iter().filter(|(_, it)| it.is_relapse);
         late.map(|(member, _)| *member).chain(on_probation.map(|(member, _)| *member))
     }
 
@@ -131,12 +137,18 @@ impl LaneChecks {
             // Only the lane that has stalled can show that it works again.
             let lane = self.stalled.get(&member).map_or(self.last_number, |it| it.lane);
             let id = CheckId { lane, serial: self.last_number as u16 };
-            self.unanswered.entry(member).or_insert(Check { id, sent: 0 });
+            self.unanswered.entry(member).or_insert(Check { id, sent: 0, moved_at: None });
         }
         for (member, check) in self.unanswered.iter_mut().filter(|(it, _)| is_checked(it)) {
             let was_late =
                 self.probations.contains_key(member) || self.stalled.contains_key(member);
-            if check.sent >= if was_late { LATE_REPETITIONS } else { STALL_REPETITIONS } {
+            let stalls_at = match check.moved_at {
+                // The end of a large frame leaves the socket's buffer unseen.
+                Some(moved_at) => moved_at.saturating_add(STALL_REPETITIONS),
+                None if was_late => LATE_REPETITIONS,
+                None => STALL_REPETITIONS,
+            };
+            if check.sent >= stalls_at {
                 self.stalled.insert(*member, StalledLane { lane: check.id.lane, at: now });
             }
             check.sent = check.sent.saturating_add(1);
@@ -148,6 +160,13 @@ impl LaneChecks {
 
     fn troubled(&self) -> [Vec<MemberNumber>; 2] {
         [self.late().collect(), self.stalled.keys().copied().collect()]
+    }
+
+    /// Notes that the lane of a member's check has moved a large frame.
+    pub fn on_moved(&mut self, member: MemberNumber) {
+        if let Some(check) = self.unanswered.get_mut(&member) {
+            check.moved_at = Some(check.sent);
+        }
     }
 
     /// Handles the answer to a check. Returns whether its lane is no longer late, or no longer stalled.
@@ -163,10 +182,8 @@ impl LaneChecks {
             self.stalled.remove(&member);
         }
         if was_late || has_recovered {
-            self.probations.insert(
-                member,
-                Probation { until: now + RECOVERY_TIME, follows_stall: has_recovered },
-            );
+            let is_relapse = has_recovered || self.probations.contains_key(&member);
+            self.probations.insert(member, Probation { until: now + RECOVERY_TIME, is_relapse });
         }
         was_late || has_recovered
     }

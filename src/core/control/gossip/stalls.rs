@@ -123,6 +123,11 @@ impl Membership {
         self.changed |= self.lane_checks.on_answer(now, member, serial);
     }
 
+    /// Notes that a lane whose check has no answer is moving large frames.
+    pub fn on_lane_moved(&mut self, member: MemberNumber) {
+        self.lane_checks.on_moved(member);
+    }
+
     /// Why a member says that it does not store writes in time, if it does.
     pub fn stall_of(&self, member: MemberNumber) -> Option<StallCause> {
         if member == self.me {

@@ -169,7 +169,7 @@ impl Shard {
                     && is_replica
                     && !can_coordinate(&self.core, token.slot(), options.scope()) =>
             {
-                self.core.room.end(reply_to);
+                self.core.room.end(reply_to, self.core.now.elapsed);
                 return self.core.send(member, head, PeerMessage::Declined(Decline::Unsettled));
             }
             _ => {}

@@ -5,6 +5,7 @@
 //! | forwarded from here | room in the lane to its coordinator; if it is large, in the window for that member |
 //! | coordinated here | memory, and room in the lane that will carry its reply |
 //! | a write that is coordinated here | also room in the lanes of a quorum |
+//! | a client's write that returns a large value | also room in the client buffers |
 //!
 //! Invariant: a request that waits has had no effect, and keeps its order with the others for its
 //! key. If it cannot wait any longer, it is refused as overloaded. Not here: the limits
@@ -17,7 +18,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{MemberNumber, Scope, Token};
 use ringdove_protocol::types::Subkey;
 use ringdove_protocol::wire::{
-    BatchedCommand, Commands, FailureReason, Level, MessageRef, Options, Request, SideEffect,
+    BatchedCommand, Command, Commands, FailureReason, Level, MessageRef, Options, SideEffect,
 };
 
 use crate::shard::Shard;
@@ -25,7 +26,7 @@ use crate::shard::commands::write_rules::{clears_members, members_named, members
 use crate::shard::core::Core;
 use crate::shard::event::{Origin, ReservedConnection};
 use crate::shard::flow_control::room::{
-    COPIES, FullLanes, LARGE_BYTES, LargeRequest, RETRY_INTERVAL, RequestMemory,
+    BUSY_LANE_BYTES, COPIES, FullLanes, LARGE_BYTES, LargeRequest, RETRY_INTERVAL, RequestMemory,
 };
 use crate::shard::flow_control::shared_limit::Claim;
 use crate::shard::forward::Preference;
@@ -37,6 +38,11 @@ use crate::shard::replies::ReplyTo;
 
 /// Each waiting request adds this to [`RETRY_INTERVAL`], so that a long backlog takes little time.
 const RETRY_INTERVAL_PER_REQUEST: Duration = Duration::from_micros(2);
+/// A large write that has waited is refused once the rest of its timeout is less than this many times what
+/// the others take. Its client has also spent time on the upload, which the node cannot see.
+const DURATION_MARGIN: u32 = 4;
+/// See [`extend_timeout`].
+const TIMEOUT_PER_MIB: Duration = Duration::from_secs(2);
 /// The memory of a request in flight, apart from its key and values.
 const REQUEST_OVERHEAD: u64 = 256;
 /// The memory of an acknowledgement that waits for an fsync.
@@ -63,6 +69,9 @@ struct Needs {
     bytes: u64,
     /// The bytes of the stored values that it may read, and of its changes to members.
     stored_bytes: u64,
+    /// The bytes of the values that it may return, if it is a write. Such a reply cannot be dropped and
+    /// made again later, as that of a read can.
+    returned_bytes: u64,
 }
 
 /// A limit that requests take in the order of their arrival.
@@ -78,6 +87,8 @@ struct Waiter {
     admitted: Admitted,
     needs: Needs,
     refuse_at: Duration,
+    /// When its sender gives up, if it is a large write that counts the wait.
+    deadline: Option<Duration>,
     /// Its place in the node's queue for memory, while nothing else keeps it waiting.
     turn: Option<Claim>,
     /// The memory that it takes while it waits.
@@ -95,6 +106,8 @@ pub(in crate::shard) struct Backlog {
     /// Their memory, without what counts as clients' buffers.
     memory: u64,
     next_retry: Duration,
+    /// What the requests that this retry has begun add to the lanes. The driver has not seen it yet.
+    unsent_bytes: u64,
 }
 
 impl Backlog {
@@ -149,7 +162,10 @@ impl Needs {
         let reads = !writes || commands.is_some();
         let read = if reads { stored_bytes(core, head.token, keyed.key, commands) } else { 0 };
         let changed = if writes { change_bytes(core, head.token, keyed.key, commands) } else { 0 };
+        let returns_values =
+            writes && commands.is_some_and(|it| it.commands.iter().any(returns_value));
         Some(Needs {
+            returned_bytes: if returns_values { read } else { 0 },
             reply_to,
             token: head.token,
             level: keyed.level,
@@ -184,6 +200,18 @@ impl Needs {
             || core.room.forwarded(self.token).iter().any(is_same_client)
     }
 
+    /// Whether the client buffers have room for the reply, or it can wait for that by itself.
+    fn fits_client_buffers(&self, core: &Core) -> bool {
+        let is_of_client = matches!(self.reply_to, ReplyTo::Client(_));
+        !(is_of_client && core.room.are_clients_full && self.returned_bytes >= LARGE_BYTES)
+    }
+
+    /// The bytes that the request or its reply adds to a lane.
+    fn lane_bytes(&self) -> u64 {
+        let is_of_member = matches!(self.reply_to, ReplyTo::Member(..));
+        self.bytes + if is_of_member { self.stored_bytes } else { 0 }
+    }
+
     /// Whether the lanes have room for the request, if it goes to this place.
     fn fits_lanes(&self, core: &Core, place: Option<MemberNumber>) -> bool {
         let lanes = &core.room.lanes;
@@ -191,9 +219,9 @@ impl Needs {
             return true;
         }
         if let Some(member) = place {
-            return lanes.has_room(member, self.bytes);
+            return lanes.can_send_soon(member, self.bytes);
         }
-        if matches!(self.reply_to, ReplyTo::Member(to, _) if !lanes.has_room(to, self.stored_bytes))
+        if matches!(self.reply_to, ReplyTo::Member(to, _) if !lanes.can_send_soon(to, self.stored_bytes))
         {
             return false;
         }
@@ -203,9 +231,22 @@ impl Needs {
         let reachable = up().count();
         // Even at level one, a burst must not leave single copies while it could have more.
         let needed = zones::needed(view, slot, self.level, self.options).max(reachable.div_ceil(2));
-        let has_room = |it: &MemberNumber| *it == view.me || lanes.has_room(*it, self.bytes);
+        let has_room = |it: &MemberNumber| *it == view.me || lanes.can_send_soon(*it, self.bytes);
         up().filter(has_room).count() >= needed.min(reachable)
     }
+}
+
+/// Whether a command's result may have a value that [`stored_bytes`] counts.
+fn returns_value(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Get { .. }
+            | Command::Set { get: true, .. }
+            | Command::SetIf { get: true, .. }
+            | Command::Lookup { contents: true, .. }
+            | Command::Script(_)
+            | Command::Eval { .. }
+    )
 }
 
 /// The bytes of the values that a request may read from the local replica.
@@ -256,6 +297,12 @@ impl Shard {
     #[inline]
     pub fn full_lanes(&mut self) -> &mut FullLanes {
         &mut self.core.room.lanes
+    }
+
+    /// Says whether unread replies take so much memory that no write may add a large one.
+    #[inline]
+    pub fn set_clients_full(&mut self, are_full: bool) {
+        self.core.room.are_clients_full = are_full;
     }
 
     /// The memory that the requests of this shard take, in bytes.
@@ -323,8 +370,17 @@ impl Shard {
             | MessageRef::Fetched(_) => return false,
         };
         let scope = options.scope();
-        let needs =
-            Needs { reply_to, token, level, options, scope, writes, bytes: 0, stored_bytes: 0 };
+        let needs = Needs {
+            reply_to,
+            token,
+            level,
+            options,
+            scope,
+            writes,
+            bytes: 0,
+            stored_bytes: 0,
+            returned_bytes: 0,
+        };
         self.has_room_for_small(&needs, needs.place(&self.core))
     }
 
@@ -347,18 +403,20 @@ impl Shard {
             writes: command.access.writes(),
             bytes: 0,
             stored_bytes: 0,
+            returned_bytes: 0,
         };
         // A batch does not say which client has sent a command, so any earlier request may be its own.
         self.core.room.forwarded(command.token).is_empty() && self.has_room_for_small(&needs, place)
     }
 
     /// Begins a request if there is room for it. Otherwise it waits, or is refused.
-    pub(in crate::shard) fn begin_when_room(&mut self, admitted: Admitted) {
+    pub(in crate::shard) fn begin_when_room(&mut self, mut admitted: Admitted) {
         let needs = self.core.room.memory.as_ref().and_then(|_| Needs::of(&self.core, &admitted));
         let Some(needs) = needs else { return self.dispatch(admitted) };
         let is_small = !self.core.room.is_large(needs.bytes + needs.stored_bytes);
         let mut turn = None;
         if is_small && self.core.room.is_ample() || self.take_room(&needs, &mut turn) {
+            extend_timeout(&self.core, &needs, &mut admitted);
             return self.dispatch(admitted);
         }
         let limits = self.core.room.memory.as_ref().expect("only then do requests wait");
@@ -380,7 +438,12 @@ impl Shard {
             config.timeout(asked_ms) / if is_of_member { config.hedge_divisor + 1 } else { 2 }
         };
         let refuse_at = admitted.arrived + patience;
-        self.backlog.push(&mut self.core, Waiter { admitted, needs, refuse_at, turn, memory });
+        let may_end_unknown = needs.writes
+            && self.core.room.is_large(needs.bytes)
+            && !waits_without_limit(needs.reply_to, asked_ms);
+        let deadline = may_end_unknown.then(|| admitted.arrived + config.timeout(asked_ms));
+        let waiter = Waiter { admitted, needs, refuse_at, deadline, turn, memory };
+        self.backlog.push(&mut self.core, waiter);
     }
 
     /// Takes the room that a request needs, and returns whether there is any. `turn` keeps its place
@@ -388,11 +451,12 @@ impl Shard {
     fn take_room(&mut self, needs: &Needs, turn: &mut Option<Claim>) -> bool {
         // A request that waits for anything else must not hold up the other shards.
         let earlier_turn = turn.take();
-        if needs.would_overtake(&self.core) {
+        if needs.would_overtake(&self.core) || !needs.fits_client_buffers(&self.core) {
             return false;
         }
         let place = needs.place(&self.core);
-        let bytes = needs.bytes + if place.is_none() { needs.stored_bytes } else { 0 };
+        let bytes =
+            needs.bytes + if place.is_none() { needs.stored_bytes } else { needs.returned_bytes };
         let limit = if self.core.room.is_large(bytes) { Limit::Large(place) } else { Limit::Small };
         let is_unlimited = limit == Limit::Small && place.is_some();
         if !is_unlimited && self.backlog.exhausted.contains(&limit)
@@ -403,6 +467,7 @@ impl Shard {
         let room = &self.core.room;
         let has_room = match limit {
             Limit::Small => is_unlimited || self.has_memory_for_small(),
+            Limit::Large(_) if self.backlog.unsent_bytes >= BUSY_LANE_BYTES => false,
             Limit::Large(_) if !room.fits_window(place, bytes) => false,
             Limit::Large(Some(_)) => true,
             Limit::Large(None) => {
@@ -437,12 +502,18 @@ impl Shard {
             return;
         }
         self.core.room.end_before(now.saturating_sub(2 * self.core.config.timeout_max));
+        let durations = self.core.room.durations(now);
         for mut waiter in self.backlog.take_all(&mut self.core) {
-            if now >= waiter.refuse_at {
+            let is_too_late = |deadline: Duration| {
+                let duration = durations.get(&waiter.needs.place(&self.core));
+                duration.is_some_and(|it| now + *it * DURATION_MARGIN >= deadline)
+            };
+            if now >= waiter.refuse_at || waiter.deadline.is_some_and(is_too_late) {
                 self.refuse_for_lack_of_room(&waiter.needs);
             } else if self.take_room(&waiter.needs, &mut waiter.turn) {
-                let Admitted { reply_to, arrived, ref mut request, .. } = waiter.admitted;
-                deduct_wait(&self.core, reply_to, arrived, request);
+                self.backlog.unsent_bytes += waiter.needs.lane_bytes();
+                deduct_wait(&self.core, &mut waiter.admitted);
+                extend_timeout(&self.core, &waiter.needs, &mut waiter.admitted);
                 self.dispatch(Admitted { arrived: now, ..waiter.admitted });
                 // The request must count before the next one is judged.
                 self.run_ready();
@@ -450,6 +521,7 @@ impl Shard {
                 self.backlog.push(&mut self.core, waiter);
             }
         }
+        self.backlog.unsent_bytes = 0;
         self.backlog.next_retry += RETRY_INTERVAL_PER_REQUEST * self.backlog.len() as u32;
     }
 
@@ -469,10 +541,24 @@ impl Shard {
 }
 
 /// Takes the time for which a request has waited off its timeout, if its sender counts that time.
-fn deduct_wait(core: &Core, reply_to: ReplyTo, arrived: Duration, request: &mut Request) {
+fn deduct_wait(core: &Core, admitted: &mut Admitted) {
+    let Admitted { reply_to, arrived, ref mut request, .. } = *admitted;
     let hop = request.hop_mut().expect("it has a key");
     if !waits_without_limit(reply_to, *hop.timeout_ms) {
         let deadline = arrived + core.config.timeout(*hop.timeout_ms);
         *hop.timeout_ms = timeout_ms(core.now.elapsed, deadline);
+    }
+}
+
+/// Gives a Redis command more time for its large values, because its client cannot ask for that.
+fn extend_timeout(core: &Core, needs: &Needs, admitted: &mut Admitted) {
+    let mebibytes = (needs.bytes.max(needs.stored_bytes) >> 20) as u32;
+    if mebibytes == 0 {
+        return;
+    }
+    let hop = admitted.request.hop_mut().expect("it has a key");
+    if waits_without_limit(needs.reply_to, *hop.timeout_ms) {
+        let timeout = core.config.timeout_default + TIMEOUT_PER_MIB * mebibytes;
+        *hop.timeout_ms = timeout_ms(Duration::ZERO, timeout);
     }
 }

@@ -23,6 +23,10 @@ pub(in crate::shard) const COPIES: u64 = 2;
 /// The interval at which waiting requests are looked at again. The room may come from another shard,
 /// which sends no event.
 pub(in crate::shard) const RETRY_INTERVAL: Duration = Duration::from_millis(1);
+/// A member's lanes are *busy* while this many bytes of large frames wait for room in their sockets. That
+/// is enough to keep any link in use. Further requests wait before they begin, where they can still be
+/// refused, and not in the lanes, where they would use up their timeouts.
+pub const BUSY_LANE_BYTES: u64 = 1 << 20;
 /// The most bytes of large values that a node coordinates at a time. More would only wait in the
 /// lanes, where they use up their timeouts and delay small requests.
 const NODE_WINDOW_BYTES: u64 = 16 << 20;
@@ -71,19 +75,26 @@ pub struct FullLanes {
     pub for_all: Vec<MemberNumber>,
     /// Those that have no room for a large one.
     pub for_large: Vec<MemberNumber>,
+    /// Those that get large writes, but for which none begins: see [`BUSY_LANE_BYTES`].
+    pub busy: Vec<MemberNumber>,
 }
 
 impl FullLanes {
     /// Whether all lanes have room.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.for_all.is_empty() && self.for_large.is_empty()
+        self.for_all.is_empty() && self.for_large.is_empty() && self.busy.is_empty()
     }
 
     /// Whether a member's lanes have room for a message with this many bytes of values.
     pub(in crate::shard) fn has_room(&self, member: MemberNumber, bytes: u64) -> bool {
         !self.for_all.contains(&member)
             && (bytes < LARGE_BYTES || !self.for_large.contains(&member))
+    }
+
+    /// Whether a request may begin that must wait for such a message to a member.
+    pub(in crate::shard) fn can_send_soon(&self, member: MemberNumber, bytes: u64) -> bool {
+        self.has_room(member, bytes) && (bytes < LARGE_BYTES || !self.busy.contains(&member))
     }
 }
 
@@ -105,6 +116,8 @@ pub(in crate::shard) struct Room<R> {
     /// `None` if only the limits of the shard's configuration apply.
     pub(in crate::shard) memory: Option<RequestMemory>,
     pub(in crate::shard) lanes: FullLanes,
+    /// Whether the client buffers have no room for the large reply of a write.
+    pub(in crate::shard) are_clients_full: bool,
     /// See [`RequestMemory::small_max`].
     pub(in crate::shard) small_max: u64,
     /// Whether the small requests may have reached that limit, as of the last admission.
@@ -118,6 +131,8 @@ pub(in crate::shard) struct Room<R> {
     large: BTreeMap<R, LargeRequest>,
     /// The bytes of `large`, by their place.
     large_bytes: BTreeMap<Option<MemberNumber>, u64>,
+    /// How long the last large request in each place has taken.
+    last_durations: BTreeMap<Option<MemberNumber>, Duration>,
     /// The forwarded ones among `large`, by their tokens.
     forwarded: HashMap<Token, Vec<R>>,
 }
@@ -127,6 +142,7 @@ impl<R> Default for Room<R> {
         Room {
             memory: None,
             lanes: FullLanes::default(),
+            are_clients_full: false,
             small_max: u64::MAX,
             is_crowded: false,
             waiting_keys: HashSet::default(),
@@ -134,6 +150,7 @@ impl<R> Default for Room<R> {
             answered: Vec::new(),
             large: BTreeMap::new(),
             large_bytes: BTreeMap::new(),
+            last_durations: BTreeMap::new(),
             forwarded: HashMap::default(),
         }
     }
@@ -175,6 +192,19 @@ impl<R: Copy + Ord> Room<R> {
         used == 0 || used + bytes <= window
     }
 
+    /// How long a large request takes at present, in each place.
+    pub(in crate::shard) fn durations(
+        &self,
+        now: Duration,
+    ) -> BTreeMap<Option<MemberNumber>, Duration> {
+        let mut durations = self.last_durations.clone();
+        for request in self.large.values() {
+            let duration = durations.entry(request.place).or_default();
+            *duration = now.saturating_sub(request.began).max(*duration);
+        }
+        durations
+    }
+
     /// The large requests for a token that were forwarded and are not answered yet.
     pub(in crate::shard) fn forwarded(&self, token: Token) -> &[R] {
         self.forwarded.get(&token).map_or(&[], Vec::as_slice)
@@ -182,7 +212,7 @@ impl<R: Copy + Ord> Room<R> {
 
     pub(in crate::shard) fn begin(&mut self, id: R, request: LargeRequest) {
         // A member's frame may arrive twice.
-        self.end(id);
+        self.end(id, request.began);
         *self.large_bytes.entry(request.place).or_default() += request.bytes;
         if request.place.is_some() {
             self.forwarded.entry(request.token).or_default().push(id);
@@ -192,14 +222,15 @@ impl<R: Copy + Ord> Room<R> {
 
     /// Frees the room of a request, if it is a large one.
     #[inline]
-    pub(in crate::shard) fn end(&mut self, id: R) {
+    pub(in crate::shard) fn end(&mut self, id: R, now: Duration) {
         if !self.large.is_empty() {
-            self.end_large(id);
+            self.end_large(id, now);
         }
     }
 
-    fn end_large(&mut self, id: R) {
+    fn end_large(&mut self, id: R, now: Duration) {
         let Some(request) = self.large.remove(&id) else { return };
+        self.last_durations.insert(request.place, now.saturating_sub(request.began));
         *self.large_bytes.entry(request.place).or_default() -= request.bytes;
         self.answered.extend(request.claim);
         if let Some(others) = self.forwarded.get_mut(&request.token) {
@@ -215,7 +246,7 @@ impl<R: Copy + Ord> Room<R> {
     pub(in crate::shard) fn end_before(&mut self, time: Duration) {
         let old = self.large.iter().filter(|(_, request)| request.began < time);
         for id in Vec::from_iter(old.map(|(id, _)| *id)) {
-            self.end_large(id);
+            self.end_large(id, time);
         }
     }
 }

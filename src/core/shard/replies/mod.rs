@@ -51,7 +51,7 @@ impl Core {
         if !self.waits.is_empty() {
             self.waits.remove(&reply_to);
         }
-        self.room.end(reply_to);
+        self.room.end(reply_to, self.now.elapsed);
         self.release_notifications(reply_to, || message.spec().outcome == RequestOutcome::Ok);
         match reply_to {
             ReplyTo::Member(member, request) => {

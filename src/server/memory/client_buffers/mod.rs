@@ -155,6 +155,12 @@ impl ClientBuffers {
         self.is_crowded.load(Ordering::Relaxed)
     }
 
+    /// Whether so much could not be reserved beforehand that further writes with large replies must wait.
+    #[inline]
+    pub(in crate::server) fn is_overfull(&self) -> bool {
+        self.variable() > self.limit + self.limit / 4
+    }
+
     /// Whether memory that could not be reserved beforehand endangers the node. That is the memory
     /// of published messages, and of the replies to writes.
     #[inline]

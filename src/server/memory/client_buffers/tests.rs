@@ -1,3 +1,5 @@
+//! Who gets room in the client buffers, and who waits.
+
 use std::time::Duration;
 
 use super::*;

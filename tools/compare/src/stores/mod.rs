@@ -6,6 +6,7 @@ mod null;
 mod placement;
 mod redis;
 mod ringdove;
+pub mod victim;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -14,9 +15,9 @@ use crate::Fallible;
 use crate::conditional::Measure;
 use crate::load::{Client, Polled};
 use crate::options::{Conditional, Read, Store};
-use crate::pauses::Victim;
 use crate::ports::Ports;
 use crate::process::Process;
+use crate::stores::victim::Victim;
 use redis::Redis;
 
 /// The ports, directories and programs that the stores run with.

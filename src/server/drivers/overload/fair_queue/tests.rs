@@ -1,3 +1,5 @@
+//! The order in which connections get their turns.
+
 use super::super::limit::LIMIT_MIN;
 use super::*;
 

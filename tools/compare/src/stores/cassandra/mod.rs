@@ -13,8 +13,8 @@ use crate::Fallible;
 use crate::conditional::{Measure, measure};
 use crate::load::Polled;
 use crate::options::Store;
-use crate::pauses::{Front, Victim};
 use crate::process::{Process, is_installed, wait_until};
+use crate::stores::victim::{Front, Victim};
 use protocol::{Cassandra, Session};
 use transactions::Transactions;
 

@@ -24,8 +24,8 @@ use crate::Fallible;
 use crate::conditional::Measure;
 use crate::load::{Client, REPLY_TIMEOUT, Work};
 use crate::options::Store;
-use crate::pauses::{Caller, Front, Victim};
 use crate::process::{Process, check_interrupted, is_installed, wait_until};
+use crate::stores::victim::{Caller, Front, Victim};
 use crate::window::{Cell, Data, Run, Window};
 use grpc::{Channel, Reply};
 

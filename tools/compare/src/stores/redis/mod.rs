@@ -13,8 +13,8 @@ use super::{Cluster, Environment, Missing, loopback};
 use crate::Fallible;
 use crate::load::{Polled, Protocol, Work};
 use crate::options::{RedisCommand, Store};
-use crate::pauses::{Front, Victim};
 use crate::process::{Process, is_installed, wait_until};
+use crate::stores::victim::{Front, Victim};
 
 const PROGRAM: &str = "redis-server";
 

@@ -21,8 +21,8 @@ use crate::Fallible;
 use crate::conditional::Measure;
 use crate::load::{Client, Polled, Protocol, Work};
 use crate::options::{Read, Store};
-use crate::pauses::{Front, Victim};
 use crate::process::{Process, is_installed};
+use crate::stores::victim::{Front, Victim};
 use http::Http;
 
 const TIMEOUT_MS: u32 = 10_000;
