@@ -133,6 +133,8 @@ pub(in crate::server) struct Connection {
     pub(in crate::server) socket_id: Option<SocketId>,
     /// Whether this is a client that does not acknowledge what it is sent.
     pub(in crate::server) is_unresponsive: bool,
+    /// Whether the data for the client waits for the network, and not for the client.
+    pub(in crate::server) is_congested: bool,
     /// The TLS state, if the connection uses TLS.
     tls: Option<Box<Tls>>,
     /// The other end.
@@ -218,6 +220,7 @@ impl Connection {
         Connection {
             socket_id: SocketId::of(&link.socket),
             is_unresponsive: false,
+            is_congested: false,
             socket: TcpStream::from_std(link.socket),
             tls: link.tls,
             secret: link.secret,

@@ -114,7 +114,7 @@ fn is_awaited(connection: &Connection) -> bool {
         return false;
     }
     if connection.unsent() > 0 {
-        return true;
+        return !connection.is_congested;
     }
     let is_being_served = match &connection.role {
         Role::Client(in_flight) => {

@@ -15,7 +15,8 @@ impl Driver {
         for at in Vec::from_iter(clients.map(|(at, _)| at)) {
             let Some(client) = self.sockets.connections.get_mut(at) else { continue };
             let verdict = client.socket_id.and_then(|id| verdicts.get(&id));
-            client.is_unresponsive = verdict.is_some();
+            client.is_congested = verdict == Some(&Verdict::Congested);
+            client.is_unresponsive = verdict.is_some() && !client.is_congested;
             if verdict == Some(&Verdict::Vanished) {
                 discard_unsent(&client.socket);
                 self.close(at, "its machine has stopped answering");

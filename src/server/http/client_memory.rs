@@ -152,12 +152,12 @@ impl ClientMemory {
 
     /// Returns the client's memory once it has kept that from others without progress. It must be
     /// polled after the connection, in the same task, because nothing else wakes it.
-    pub(super) async fn stalled(&self) -> usize {
+    pub(super) async fn stalled(&self, is_congested: impl Fn() -> bool) -> usize {
         let mut stall = Stall::default();
         loop {
             poll_fn(|_| if self.is_awaited() { Poll::Ready(()) } else { Poll::Pending }).await;
             rt::sleep(STALL_CHECK_INTERVAL).await;
-            if !self.is_awaited() {
+            if !self.is_awaited() || is_congested() {
                 stall.reset();
                 continue;
             }

@@ -134,7 +134,7 @@ async fn serve_within(
 ) -> io::Result<()> {
     let Some(_open) = context.connections.join() else { return Ok(()) };
     let socket = stream.socket().clone();
-    let _registered = context.http.sockets.register(&socket);
+    let registered = context.http.sockets.register(&socket);
     let from = socket.peer_addr().ok();
     let memory = ClientMemory::new(&context.memory.client_buffers, &access);
     let client = Arc::new(Connection::new(socket.clone(), memory));
@@ -181,7 +181,8 @@ async fn serve_within(
         Ok(())
     };
     let stalled = async {
-        Stall::warn(from, client.memory.stalled().await);
+        let is_congested = || registered.as_ref().is_some_and(|it| it.is_congested());
+        Stall::warn(from, client.memory.stalled(is_congested).await);
         context.drivers[0].counters().clients_refused.increment();
         Ok(())
     };

@@ -39,7 +39,7 @@ pub(in crate::server) async fn watch(listen: SocketAddr, context: Arc<NodeContex
         if verdicts != *last {
             last = Arc::new(verdicts);
             #[cfg(feature = "http")]
-            context.http.sockets.close_vanished(&last);
+            context.http.sockets.on_verdicts(&last);
             for driver in context.drivers.iter() {
                 driver.complete(Completion::Unresponsive(Arc::clone(&last)));
             }

@@ -36,6 +36,8 @@ pub(crate) struct SocketReport {
     pub(in crate::server) unanswered: u8,
     /// The time since the other end last sent data or an acknowledgement.
     pub(in crate::server) silence: Duration,
+    /// Whether data waits to be sent or acknowledged although the other end has room for it.
+    pub(in crate::server) waits_for_network: bool,
 }
 
 /// Reports on the connections that were accepted at `listen`, and can still send.
@@ -118,7 +120,11 @@ fn report(message: &[u8]) -> io::Result<Option<SocketReport>> {
             let [retransmits, probes] = field(value, 2)?;
             let last_data_recv = u32::from_ne_bytes(field(value, 52)?);
             let last_ack_recv = u32::from_ne_bytes(field(value, 56)?);
+            // Older kernels lack the last two of these fields.
+            let number = |at| field(value, at).map_or(0, u32::from_ne_bytes);
+            let [mss, unacknowledged, unsent, window] = [16, 24, 144, 228].map(number);
             return Ok(Some(SocketReport {
+                waits_for_network: (unacknowledged > 0 || unsent > 0) && window > mss,
                 id: SocketId(inode.into()),
                 unanswered: retransmits.max(probes),
                 silence: Duration::from_millis(last_data_recv.min(last_ack_recv).into()),

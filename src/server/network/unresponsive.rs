@@ -1,4 +1,5 @@
-//! Decides from the kernel's reports which clients have stopped answering, and which have vanished.
+//! Decides from the kernel's reports which clients have stopped answering, which have vanished, and which
+//! only wait for a congested network.
 //!
 //! Keepalive ends only an idle connection, and `TCP_USER_TIMEOUT` also ends that of a live client which
 //! does not read. Such a client answers the kernel's window probes, but those become as rare as one in
@@ -16,16 +17,21 @@ const VANISHED_AFTER: Duration = Duration::from_secs(31);
 /// A single packet may have been lost, or its answer may be on its way.
 const UNANSWERED_MIN: u8 = 2;
 
-/// What is known of a client that does not answer.
+/// A client behind a congested link has acknowledged something within this time.
+const CONGESTED_SILENCE_MAX: Duration = Duration::from_secs(3);
+
+/// What is known of a client that does not answer, or makes little progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::server) enum Verdict {
+    /// It reads all that arrives. Its lack of progress may be the fault of the node's own link.
+    Congested,
     /// It may still come back, but is the first to be disconnected if memory is short.
     Unresponsive,
     /// It must be disconnected.
     Vanished,
 }
 
-/// The connections that do not answer.
+/// The connections about which there is a verdict.
 pub(in crate::server) type Verdicts = BTreeMap<SocketId, Verdict>;
 
 /// For each connection that owes an answer, when that was first seen.
@@ -42,6 +48,9 @@ impl Silences {
         let before = std::mem::take(&mut self.0);
         let mut verdicts = Verdicts::new();
         for report in reports {
+            if report.waits_for_network && report.silence < CONGESTED_SILENCE_MAX {
+                verdicts.insert(report.id, Verdict::Congested);
+            }
             // The count starts again when data follows keepalive probes, so only an answer ends a silence.
             let earlier = before.get(&report.id).filter(|since| report.silence + **since >= now);
             let Some(since) = earlier.copied().or((report.unanswered > 0).then_some(now)) else {
@@ -52,7 +61,7 @@ impl Silences {
             if is_repeated && now >= since + VANISHED_AFTER {
                 verdicts.insert(report.id, Verdict::Vanished);
             } else if is_repeated || earlier.is_some() {
-                verdicts.insert(report.id, Verdict::Unresponsive);
+                verdicts.entry(report.id).or_insert(Verdict::Unresponsive);
             }
         }
         verdicts
@@ -76,7 +85,8 @@ mod tests {
         let mut silences = Silences::default();
         let id = SocketId(1);
         let verdicts = reports.iter().map(|&(now, unanswered, silence)| {
-            let report = SocketReport { id, unanswered, silence: Duration::from_secs(silence) };
+            let silence = Duration::from_secs(silence);
+            let report = SocketReport { id, unanswered, silence, waits_for_network: false };
             silences.review(&[report], Duration::from_secs(now))
         });
         Vec::from_iter(verdicts).pop()?.remove(&id)
@@ -88,6 +98,17 @@ mod tests {
         assert_eq!(verdict(&[(100, 2, 9), (131, 7, 40)]), Some(Verdict::Vanished));
         let data_after_keepalive = [(100, 1, 10), (115, 0, 25), (131, 6, 41)];
         assert_eq!(verdict(&data_after_keepalive), Some(Verdict::Vanished));
+    }
+
+    #[test]
+    fn a_client_behind_a_congested_link_is_not_blamed_while_it_acknowledges() {
+        let id = SocketId(1);
+        let verdict = |silence| {
+            let silence = Duration::from_secs(silence);
+            let report = SocketReport { id, unanswered: 2, silence, waits_for_network: true };
+            Silences::default().review(&[report], Duration::from_secs(100)).remove(&id)
+        };
+        assert_eq!([1, 4].map(verdict), [Some(Verdict::Congested), Some(Verdict::Unresponsive)]);
     }
 
     #[test]

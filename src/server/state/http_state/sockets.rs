@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::Shutdown;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use ringdove_io::rt::TcpStream;
 
@@ -16,6 +16,7 @@ use crate::server::network::unresponsive::{Verdict, Verdicts, discard_unsent};
 pub(in crate::server) struct HttpSockets {
     open: Mutex<BTreeMap<SocketId, TcpStream>>,
     is_watched: AtomicBool,
+    verdicts: Mutex<Arc<Verdicts>>,
 }
 
 /// Keeps a socket among the [`HttpSockets`] until it is dropped.
@@ -45,8 +46,9 @@ impl HttpSockets {
         self.is_watched.load(Ordering::Relaxed)
     }
 
-    /// Shuts the sockets of vanished clients down, which ends their tasks.
-    pub(in crate::server) fn close_vanished(&self, verdicts: &Verdicts) {
+    /// Takes the latest verdicts, and shuts the sockets of vanished clients down, which ends their tasks.
+    pub(in crate::server) fn on_verdicts(&self, verdicts: &Arc<Verdicts>) {
+        *self.verdicts.lock().unwrap_or_else(PoisonError::into_inner) = Arc::clone(verdicts);
         let open = self.open();
         let vanished = verdicts.iter().filter(|(_, verdict)| **verdict == Verdict::Vanished);
         for socket in vanished.filter_map(|(id, _)| open.get(id)) {
@@ -54,6 +56,14 @@ impl HttpSockets {
             // This fails only if the connection has ended already.
             let _ = socket.shutdown(Shutdown::Both);
         }
+    }
+}
+
+impl Registration<'_> {
+    /// Whether the data for the client waits for the network, and not for the client.
+    pub(in crate::server) fn is_congested(&self) -> bool {
+        let verdicts = self.sockets.verdicts.lock().unwrap_or_else(PoisonError::into_inner);
+        verdicts.get(&self.id) == Some(&Verdict::Congested)
     }
 }
 
