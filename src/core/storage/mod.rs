@@ -62,7 +62,7 @@ pub use files::index_files::{Contents, IndexFiles, ReadableFile};
 pub use files::memory::{MemoryDisk, MemoryMake, MemorySync};
 pub use files::meta_files::MetaFiles;
 pub use files::names::FileName;
-pub use files::page_cache::{ReadJob, ReadTicket};
+pub use files::page_cache::{READS_PER_STEP, ReadJob, ReadTicket};
 pub use files::read_only::ReadOnlyDisk;
 pub use files::real::{RealDisk, RealMake, RealSync};
 pub use index::deadlines::{Due, Expiry};
@@ -85,6 +85,8 @@ pub use store::fast_path::FoundKey;
 pub use store::index_jobs::{IndexJob, IndexJobResult};
 pub use store::jobs::{SegmentJob, SegmentJobResult, SyncJob};
 pub use store::listed::IndexedKey;
+pub use store::loading::ColdRows;
+pub use store::read_ahead::Scan;
 pub use store::{Opened, Options, Store};
 pub use types::{
     Batch, Body, HintHead, HintId, KeyUse, LogEnd, Position, RangeContext, ReadResult,

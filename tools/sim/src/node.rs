@@ -20,6 +20,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Epoch, MemberNumber, Ring, Slot};
 
 use crate::batched::ObservedRunner;
+use crate::checkers::cold_pages::Reads;
 use crate::event_queue::SimEvent;
 
 /// What an exact clock shows when a run begins, in milliseconds since 1970.
@@ -153,6 +154,7 @@ pub(crate) struct Running {
     pub(crate) syncing: bool,
     /// How many jobs of the index are in flight.
     pub(crate) index_jobs: u32,
+    pub(crate) reads: Reads,
     /// The shard's count of created hints when the observer last looked at them.
     pub(crate) hints_noted: u64,
     /// Whether an append or fsync failed. The shard is then read-only until it is restarted.
@@ -328,6 +330,7 @@ impl Node {
             shard.share_clock(clock.clone());
             shard.set_command_runner(Box::new(ObservedRunner::new(seed)));
             running.push(Running {
+                reads: Reads::default(),
                 shard,
                 tick_at: None,
                 flush_due: false,

@@ -30,6 +30,9 @@ use ringdove_protocol::wire::StoreReason;
 use crate::shard::core::Core;
 use crate::shard::event::Effect;
 
+/// The most entries of a slot that are searched for subtotals before it is dropped.
+const SEARCHED_ENTRIES_MAX: usize = 64;
+
 impl Core {
     /// The actor that this shard writes as. `None` before the first view.
     pub fn actor(&self) -> Option<Actor> {
@@ -149,8 +152,13 @@ impl Core {
                 .and_then(|it| it.subtotal)
                 .is_some_and(|subtotal| self.writes_as(subtotal.actor))
         };
+        // A slot that is large or not cached is not searched, because that would hold up the shard. An
+        // actor that has written there may then be retired without need.
         let has_own = self.store.has_collections(slot)
-            && self.store.walk(slot, None).any(|((_, key), _)| is_own(&key));
+            && self.store.clock(slot).by_actor().any(|(actor, _)| self.writes_as(actor))
+            && (self.store.stored_entries_of(slot).is_some()
+                || (self.store.walk(slot, None).enumerate())
+                    .any(|(count, ((_, key), _))| count == SEARCHED_ENTRIES_MAX || is_own(&key)));
         // A subtotal that was deleted here comes back as a void one if a floor arrives late.
         if self.slots_with_subtotals.remove(&slot) || has_own {
             self.abandoned_subtotals.insert(slot);

@@ -32,6 +32,7 @@ use crate::shard::event::Effect;
 use crate::shard::hints::Hints;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::replica_sets::classes::leading_slot;
+use crate::storage::Scan;
 
 /// The most clocks and contexts that one step of the scan checks. It always finishes its last slot.
 const SETS_PER_SCAN: usize = 1_024;
@@ -118,9 +119,15 @@ impl ActorVotes {
             actors.filter(|actor| !in_use.contains(actor) && !retired.contains(*actor)).collect()
         };
         let mut looked = 0;
-        for slot in core.store.slots().skip_while(|slot| *slot < from) {
+        let slots = core.store.slots().skip_while(|slot| *slot < from);
+        for slot in Vec::from_iter(slots.take(SETS_PER_SCAN + 1)) {
             // The scan goes in steps, so that it does not hold up requests.
             if looked >= SETS_PER_SCAN {
+                self.at = Some(slot);
+                return false;
+            }
+            let residues = core.entry_counts.residues_of(slot);
+            if core.store.defers_keys(Scan::Actors, residues.iter()) {
                 self.at = Some(slot);
                 return false;
             }
@@ -129,7 +136,7 @@ impl ActorVotes {
             self.seen
                 .extend(core.store.range_contexts(slot).flat_map(|range| others(&range.context)));
             // The residual context of a deleted key may name dots that no clock will ever have.
-            for key in core.entry_counts.residues_of(slot) {
+            for key in residues {
                 looked += 1;
                 let entry = core.store.entry(slot, &key);
                 self.seen.extend(entry.iter().flat_map(|entry| others(entry.residual())));

@@ -59,6 +59,7 @@ use super::in_flight::waiting::Waiting;
 use super::rebalancing::handoff::OutgoingSlots;
 use super::replica_sets::classes::{classes, leading_slot};
 
+use crate::storage::Scan;
 use catch_up::CatchUp;
 use delete_log::{PeerClocks, TrimPass};
 use exchange::{Exchange, Stages};
@@ -451,6 +452,9 @@ impl AntiEntropy {
             let (from, wanted) =
                 (self.strip_from.unwrap_or(leading_slot(0)), left.min(STRIP_BATCH));
             let some = core.entry_counts.residues_from(from, wanted);
+            if core.store.defers_keys(Scan::Residues, some.iter().map(|(_, key)| key)) {
+                return;
+            }
             self.strip_from = some.last().and_then(|(slot, _)| Slot::new(slot.number() + 1));
             let stripped =
                 some.iter().filter(|(slot, key)| core.strip_residual(*slot, key)).count();

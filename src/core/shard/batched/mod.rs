@@ -49,7 +49,7 @@ const PREFETCH_COMMANDS: usize = 16;
 /// Once the replies to a batch have this many bytes, its other commands are declined.
 const REPLIES_BYTES_MAX: usize = 2 << 20;
 /// The same for the members that its commands have visited, in units of `members_per_step`.
-const STEPS_MAX: usize = 32;
+const STEPS_MAX: usize = 8;
 /// What stands for the key in the client routes of batched writes. These run at another node or here, and
 /// are numbered apart.
 const FORWARDED: Token = Token(0);
@@ -254,7 +254,8 @@ impl Shard {
     ) {
         let mut runner = self.batches.runner.take();
         let mut reply = std::mem::take(&mut self.batches.reply);
-        let mut effort = Effort { steps: STEPS_MAX * self.core.config.members_per_step };
+        let mut effort =
+            Effort { steps: STEPS_MAX * self.core.config.members_per_step, postponed: Vec::new() };
         replies.reserve(local.commands.iter().filter(|it| it.key.only_reads).count());
         for group in local.commands.chunks(PREFETCH_COMMANDS) {
             self.prefetch_for(group);

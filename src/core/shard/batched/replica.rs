@@ -40,6 +40,8 @@ pub(super) enum Written {
 pub(super) struct Effort {
     /// The members that they may visit.
     pub(super) steps: usize,
+    /// The tokens of the overwrites that have become requests. These begin only after the batch.
+    pub(super) postponed: Vec<Token>,
 }
 
 /// The local copy, for one command.
@@ -406,10 +408,13 @@ impl ConfirmedReplica for Replica<'_> {
         write.options = terms.options().with_routed(terms.is_routed());
         write.put.timeout_ms = self.timeout_ms();
         let token = self.command.token;
-        let is_begun = PutRef::of(&write).is_some_and(|put| {
+        // An earlier overwrite may have found the key cold, and this one must not overtake it.
+        let put = PutRef::of(&write).filter(|_| !self.effort.postponed.contains(&token));
+        let is_begun = put.is_some_and(|put| {
             self.shard.write_routed_fast(self.reply_to, token, write.options, &put)
         });
         if !is_begun {
+            self.effort.postponed.push(token);
             let request = Box::new(Request::Put(write));
             self.shard.core.ready.push_back(Ready::Coordinate(self.reply_to, request));
         }

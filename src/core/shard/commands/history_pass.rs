@@ -32,7 +32,7 @@ use crate::shard::event::Effect;
 use crate::shard::expiry::{Credit, has_confirmations, has_turn};
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
 use crate::shard::replies::ReplyTo;
-use crate::storage::{Position, ValuePointer};
+use crate::storage::{Position, Scan, ValuePointer};
 
 /// The most entries that one step looks at.
 const ENTRIES_PER_STEP: usize = 512;
@@ -255,7 +255,7 @@ impl Coordinator<'_> {
             let mut need = None;
             let mut has_ended = true;
             if is_mine || is_backfill && is_replica {
-                if self.core.store.defers_scan(slot, after.as_ref()) {
+                if self.core.store.defers_scan(Scan::History, slot, after.as_ref()) {
                     break;
                 }
                 for (at, entry) in self.core.store.walk(slot, after.as_ref()) {

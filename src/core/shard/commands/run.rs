@@ -398,7 +398,9 @@ impl Coordinator<'_> {
     /// Continues a group whose values are in the page cache now.
     pub(in crate::shard) fn on_gate_open(&mut self, id: u64) {
         match self.state.groups.take(id) {
-            Some(group) if group.stage == Stage::Paused && group.awaits_disk => {
+            Some(mut group) if group.stage == Stage::Paused && group.awaits_disk => {
+                // The gate may still be closed for the reads of later requests.
+                group.awaits_disk = false;
                 self.run_group(id, group)
             }
             Some(group) => self.state.groups.restore(id, group),

@@ -27,7 +27,7 @@ use crate::shard::core::Core;
 use crate::shard::expiry::{Credit, has_confirmations, has_turn};
 use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest};
 use crate::shard::replies::ReplyTo;
-use crate::storage::{Due, Position};
+use crate::storage::{Due, Position, Scan};
 
 /// The most keys that are being swept at a time. Each waits for an fsync, so this bounds the rate.
 const SWEEPS_IN_FLIGHT_MAX: usize = 128;
@@ -179,8 +179,19 @@ impl Coordinator<'_> {
     }
 
     fn sweep_expired(&mut self, mut after: Option<Due>) -> Cursor {
+        let most = self.state.sweeper.keys_per_step(self.core);
+        let store = &self.core.store;
+        let due = store
+            .due_collections(after.as_ref())
+            .take(most)
+            .take_while(|it| it.0 <= self.core.now.wall_ms);
+        let own = due.filter(|(at, (token, _))| has_turn(self.core, *at, *token));
+        let keys = Vec::from_iter(own.map(|(_, (_, key))| key.clone()));
+        if self.core.store.defers_keys(Scan::Sweeps, keys.iter()) {
+            return Cursor::Expired(after);
+        }
         self.state.sweeper.backlog_ms = 0;
-        for _ in 0..self.state.sweeper.keys_per_step(self.core) {
+        for _ in 0..most {
             let next = self.core.store.due_collections(after.as_ref()).next();
             let Some(due) = next.filter(|(at, _)| *at <= self.core.now.wall_ms).cloned() else {
                 return Cursor::VoidSubtotals(None);

@@ -6,7 +6,7 @@
 //! request's timeout.
 
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::Token;
+use ringdove_protocol::ring::{Slot, Token};
 use ringdove_protocol::types::{Subject, Subkey};
 use ringdove_protocol::wire::{
     Action, FailureReason, Frame, List, Payload, PeerMessage, Request, SideEffect,
@@ -15,10 +15,11 @@ use ringdove_protocol::wire::{
 use crate::shard::anti_entropy::position;
 use crate::shard::core::Core;
 use crate::shard::event::Event;
-use crate::shard::in_flight::gate::{Held, HeldRequest};
+use crate::shard::in_flight::continuations::Ready;
+use crate::shard::in_flight::gate::{Held, HeldRequest, RequestStage};
 use crate::shard::keys::warm_list;
 use crate::shard::replies::ReplyTo;
-use crate::storage::ReadTicket;
+use crate::storage::{READS_PER_STEP, ReadTicket};
 
 /// The rows that a member's message needs.
 enum Rows<'a> {
@@ -96,22 +97,57 @@ impl Core {
         };
         let id = self.ids.draw();
         let deadline = self.now.elapsed + self.config.timeout(timeout_ms);
-        self.gate.requests.insert(id, deadline, bytes, HeldRequest { event, deadline });
+        let stage = RequestStage::Arrived(event);
+        self.gate.requests.insert(id, deadline, bytes, HeldRequest { stage, deadline });
         self.gate.hold(token, Held::Request(id));
+    }
+
+    /// Loads the key of a request that has been admitted, and returns the request unless it must wait. It
+    /// may have passed no gate, as a batched command, or its key may have been evicted since.
+    pub(in crate::shard) fn load_admitted(
+        &mut self,
+        reply_to: ReplyTo,
+        request: Box<Request>,
+    ) -> Option<Box<Request>> {
+        let spec = request.spec();
+        let keyed = spec.keyed().expect("a request about a key");
+        let token = Token::of(keyed.key);
+        // The frames that wait for the same key have arrived after it.
+        if !self.gate.holds_admitted(token) {
+            let tickets = self.load_or_warm(token, keyed.key);
+            if self.close_gate(token, tickets).is_none() {
+                return Some(request);
+            }
+        }
+        let id = self.ids.draw();
+        let deadline = self.now.elapsed + self.config.timeout(keyed.timeout_ms);
+        let bytes = spec.bytes as u64;
+        let stage = RequestStage::Admitted(reply_to, request);
+        self.gate.requests.insert(id, deadline, bytes, HeldRequest { stage, deadline });
+        self.gate.hold(token, Held::Admitted(id));
+        None
     }
 
     /// Lets a request that has waited go on with the rest of its timeout, or refuses it if none is
     /// left. It may have been refused already.
     pub(in crate::shard) fn release_request(&mut self, id: u64) {
-        let Some(HeldRequest { mut event, deadline }) = self.gate.requests.take(id) else { return };
+        let Some(HeldRequest { mut stage, deadline }) = self.gate.requests.take(id) else { return };
         self.gate.requests.remove(id);
-        let (reply_to, request) = request_in(&mut event).expect("it is a request");
+        let (reply_to, request) = match &mut stage {
+            RequestStage::Arrived(event) => request_in(event).expect("it is a request"),
+            RequestStage::Admitted(reply_to, request) => (*reply_to, &mut **request),
+        };
         let token = Token::of(request.keyed().expect("it has a key").key);
-        match deadline.saturating_sub(self.now.elapsed).as_millis() as u32 {
-            0 => self.refuse(reply_to, token, FailureReason::Overloaded),
-            left_ms => {
-                *request.hop_mut().expect("it has a key").timeout_ms = left_ms;
-                self.gate.released.push_back(event);
+        let left_ms = deadline.saturating_sub(self.now.elapsed).as_millis() as u32;
+        if left_ms == 0 {
+            return self.refuse(reply_to, token, FailureReason::Overloaded);
+        }
+        *request.hop_mut().expect("it has a key").timeout_ms = left_ms;
+        match stage {
+            RequestStage::Arrived(event) => self.gate.released.push_back(event),
+            RequestStage::Admitted(reply_to, request) => {
+                self.store.load(token, request.keyed().expect("it has a key").key.as_bytes());
+                self.ready.push_back(Ready::CoordinateLoaded(reply_to, request));
             }
         }
     }
@@ -173,13 +209,21 @@ impl Core {
         self.gate_of_key(&history, written.map(|it| Subject::of(&it).position(&history, u64::MAX)))
     }
 
-    fn gate_of_frame(&mut self, frame: &Frame<Payload>) -> Option<Token> {
+    /// The token for which a member's frame must wait, if any.
+    pub(in crate::shard) fn gate_of_frame(&mut self, frame: &Frame<Payload>) -> Option<Token> {
+        if !self.store.has_index_on_disk() {
+            return None;
+        }
         let rows = match &frame.message {
             Payload::Request(request) => return self.gate_of_request(request),
             Payload::WriteBatch(batch) => {
                 let keys = batch.deltas.iter().map(|(key, _)| key.clone());
-                let token =
-                    self.gate_of_key(&batch.key, keys.clone().filter(|it| !it.is_history()));
+                let is_own = |key: &Key| key.parts() == batch.key.parts();
+                let token = self.gate_of_key(&batch.key, keys.clone().filter(is_own));
+                // A serial operation also changes the marks of its slot, and perhaps other keys.
+                let others = keys.clone().filter(|it| !is_own(it) && !it.is_history());
+                let tickets = self.warm_other_keys(others);
+                let token = self.close_gate(Token::of(&batch.key), tickets).or(token);
                 let mut versions = keys.filter(Key::is_history).peekable();
                 return match token.is_none() && versions.peek().is_some() {
                     true => self.gate_of_key(&batch.key.history(), versions),
@@ -218,23 +262,54 @@ impl Core {
     /// `subkeys` are those that the frame names. They matter only if the key is large.
     fn gate_of_key(&mut self, key: &Key, subkeys: impl Iterator<Item = Key>) -> Option<Token> {
         let token = Token::of(key);
-        if self.gate.holds_frames(token) {
-            return Some(token);
-        }
-        let mut tickets = Vec::new();
-        let is_loaded = self.store.load_at_once(token, key.as_bytes());
-        if !is_loaded && self.may_hold() {
-            tickets = self.store.warm_key(token, key);
-        }
+        // The first frame that waits is loading the key.
+        let is_behind = self.gate.holds_frames(token);
+        let mut tickets = if is_behind { Vec::new() } else { self.load_or_warm(token, key) };
         if self.store.is_partly_cached(token, key.as_bytes()) && self.may_hold() {
-            for subkey in subkeys.take(self.config.members_per_step) {
-                tickets.extend(self.store.warm_subkey(token, subkey.as_bytes()));
+            tickets
+                .extend(self.store.warm_subkeys(token, subkeys.take(self.config.members_per_step)));
+        }
+        self.close_gate(token, tickets).or(is_behind.then_some(token))
+    }
+
+    /// Begins the reads that these keys or subkeys need, up to the limit of one step.
+    fn warm_other_keys(&mut self, keys: impl Iterator<Item = Key>) -> Vec<ReadTicket> {
+        let mut tickets = Vec::new();
+        let mut last = None;
+        for key in keys {
+            let token = Token::of(&key);
+            if last.replace(token) != Some(token) && tickets.len() < READS_PER_STEP {
+                tickets.extend(self.load_or_warm(token, &key));
             }
         }
-        if !is_loaded && tickets.is_empty() {
-            self.store.load(token, key.as_bytes());
+        tickets
+    }
+
+    /// The token for which a turn in a slot must wait, if its marks are not in memory.
+    pub(in crate::shard) fn gate_of_marks(&mut self, slot: Slot) -> Option<Token> {
+        if !self.store.has_index_on_disk() {
+            return None;
+        }
+        let key = Subkey::marks_of(slot);
+        let token = Token::of(&key);
+        let mut tickets = self.load_or_warm(token, &key);
+        if tickets.is_empty() && self.marked.contains_key(&slot) {
+            let entry = self.local_entry(slot, &key);
+            tickets.extend(entry.values().iter().filter_map(|(_, it)| self.store.warm_value(*it)));
         }
         self.close_gate(token, tickets)
+    }
+
+    /// Loads a key, unless its rows are not in the page cache. Returns the reads that bring them there.
+    fn load_or_warm(&mut self, token: Token, key: &Key) -> Vec<ReadTicket> {
+        if self.store.load_at_once(token, key.as_bytes()) {
+            return Vec::new();
+        }
+        let tickets = if self.may_hold() { self.store.warm_key(token, key) } else { Vec::new() };
+        if tickets.is_empty() {
+            self.store.load(token, key.as_bytes());
+        }
+        tickets
     }
 
     /// Closes the gate of a token until these reads have finished. Returns the token if there are any.

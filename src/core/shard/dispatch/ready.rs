@@ -37,7 +37,14 @@ impl Shard {
                 Ready::NoReplica(reply_to, request, failure) => {
                     self.on_no_replica(reply_to, request, failure);
                 }
-                Ready::Coordinate(reply_to, request) => self.resume_request(reply_to, *request),
+                Ready::Coordinate(reply_to, request) => {
+                    if let Some(request) = self.core.load_admitted(reply_to, request) {
+                        self.resume_request(reply_to, *request);
+                    }
+                }
+                Ready::CoordinateLoaded(reply_to, request) => {
+                    self.resume_request(reply_to, *request)
+                }
                 Ready::NotSent(member, id) => {
                     self.puts.on_relay_lost(&mut self.core, id, member);
                     self.on_peer_lost(member, id);

@@ -86,6 +86,7 @@ impl Shard {
             }
             Event::Retire(old, new) => self.core.on_retire(old, new),
             Event::Read(ticket, result) => {
+                self.core.store.on_read(ticket);
                 let load = self.core.loads.on_read(&mut self.core.store, ticket, result);
                 self.core.ready.extend(load.map(Ready::Loaded));
                 self.core.metrics.deferred_reads += 1;
@@ -113,8 +114,9 @@ impl Shard {
     fn resume(&mut self, held: Held) {
         match held {
             Held::Group(id) => self.coordinator().on_gate_open(id),
+            Held::Turn(slot) => self.coordinator().start_queued(slot),
             Held::List(id) => self.lists.on_gate_open(&mut self.core, &self.hints, id),
-            Held::Request(id) => self.core.release_request(id),
+            Held::Request(id) | Held::Admitted(id) => self.core.release_request(id),
             Held::Frame(event) => self.core.gate.released.push_back(event),
         }
         self.run_ready();
@@ -224,9 +226,14 @@ impl Shard {
             ),
             CopyMessage::Piece(piece) => {
                 if let Some(frame) = self.anti_entropy.on_piece(core, from, head, piece) {
-                    self.anti_entropy.downloads.is_counted = true;
-                    self.on_peer_frame(from, frame);
-                    self.anti_entropy.downloads.is_counted = false;
+                    match core.gate_of_frame(&frame) {
+                        Some(token) => core.hold_frame(token, Event::Peer(from, frame)),
+                        None => {
+                            self.anti_entropy.downloads.is_counted = true;
+                            self.on_peer_frame(from, frame);
+                            self.anti_entropy.downloads.is_counted = false;
+                        }
+                    }
                 }
                 self.anti_entropy.pull_more(&mut self.core);
             }

@@ -26,6 +26,14 @@ pub(super) struct StoredCell {
     pub(super) subtotals: Vec<(Key, Entry<ValuePointer>)>,
 }
 
+impl StoredCell {
+    /// The values of the member and of its subtotals.
+    pub(super) fn values(&self) -> Vec<(Dot, ValuePointer)> {
+        let entries = [&self.entry].into_iter().chain(self.subtotals.iter().map(|(_, it)| it));
+        entries.flat_map(Entry::values).copied().collect()
+    }
+}
+
 /// A cell that a pass over the subkeys has come to.
 pub(super) struct FoundCell {
     pub(super) data_type: DataType,

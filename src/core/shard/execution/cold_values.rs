@@ -1,4 +1,4 @@
-//! What commands do about values that are not in the page cache.
+//! What commands do about values, and rows of a large key, that are not in the page cache.
 //!
 //! Commands that have written nothing yet stop, have other threads read the value and those that
 //! they will probably need next, and then begin again. Commands cannot stop between two writes, so
@@ -8,12 +8,14 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use ringdove_protocol::causality::{Dot, Value};
 use ringdove_protocol::key::Key;
-use ringdove_protocol::types::{DataType, Subkey};
+use ringdove_protocol::types::{DataType, Section, Subkey};
 use ringdove_protocol::wire::Command;
 
 use super::{Execution, Stop};
+use crate::shard::in_flight::gate::Attempt;
 use crate::storage::{StoreError, ValuePointer};
 
 /// The most bytes that are read for one attempt, unless a single value has more.
@@ -66,18 +68,83 @@ impl Execution<'_> {
         if let Some(read) = self.core.store.read_at_once(value.1) {
             return Ok(read);
         }
-        let can_restart = match self.restart {
-            Restart::Before(deltas) => self.draft.deltas.len() == deltas,
-            Restart::Always => true,
-            Restart::Never => false,
-        };
-        if can_restart && self.core.gate.may_wait_for(self.gate_token, value.0) {
+        if self.can_restart() && self.core.gate.may_wait_for(self.gate_token, value.0) {
             let mut wanted = vec![value];
             wanted.extend(self.named_values());
             wanted.extend(self.neighbours_of(key));
             self.wait_for(wanted)?;
         }
         Ok(self.core.store.read_blocking(value.1))
+    }
+
+    fn can_restart(&self) -> bool {
+        match self.restart {
+            Restart::Before(deltas) => self.draft.deltas.len() == deltas,
+            Restart::Always => true,
+            Restart::Never => false,
+        }
+    }
+
+    /// Stops unless the rows for one step of a pass are in memory, from a subkey or a position on.
+    pub(super) fn await_rows(&mut self, from: &Key) -> Result<(), Stop> {
+        let mut attempt = Attempt::default();
+        // A value that is cold has those of another step's members read, too.
+        let config = &self.core.config;
+        let subkeys = self.steps.min(config.members_per_transaction) + config.members_per_step;
+        self.warm_rows(from, subkeys, &mut attempt);
+        self.end_attempt(attempt)
+    }
+
+    /// The same for a pass over the cells of one type, from a hash on.
+    pub(super) fn await_cells(&mut self, data_type: DataType, hash: u64) -> Result<(), Stop> {
+        if !self.core.store.is_partly_cached(self.token, self.key.as_bytes()) {
+            return Ok(());
+        }
+        self.await_rows(&Subkey::position(self.key, Section::Cells(data_type), hash))
+    }
+
+    /// Has the rows of about this many subkeys read, unless they are in memory. Returns whether the attempt
+    /// waits for them.
+    pub(super) fn warm_rows(&mut self, from: &Key, subkeys: usize, attempt: &mut Attempt) -> bool {
+        if !self.core.store.is_partly_cached(self.token, from.as_bytes()) || !self.can_restart() {
+            return false;
+        }
+        let mut is_awaited = false;
+        for rows in self.core.store.cold_subkeys(self.token, from.as_bytes(), subkeys) {
+            if !attempt.rows.contains(&rows)
+                && self.core.gate.may_wait_for_rows(self.gate_token, &rows)
+                && let Some(ticket) = self.core.store.warm_rows(&rows)
+            {
+                self.core.gate.close_for(self.gate_token, ticket);
+                attempt.reads += 1;
+                attempt.rows.insert(rows.clone());
+            }
+            is_awaited |= attempt.rows.contains(&rows);
+        }
+        is_awaited
+    }
+
+    /// Stops if an attempt has begun any read.
+    pub(super) fn end_attempt(&mut self, attempt: Attempt) -> Result<(), Stop> {
+        if attempt.reads == 0 {
+            return Ok(());
+        }
+        self.core.gate.note_attempt(self.gate_token, attempt);
+        Err(Stop::Cold)
+    }
+
+    /// Stops unless the values of these members are in the page cache.
+    pub(super) fn await_values_of(
+        &mut self,
+        data_type: DataType,
+        members: &[Bytes],
+    ) -> Result<(), Stop> {
+        if !self.can_restart() {
+            return Ok(());
+        }
+        self.wait_for(
+            members.iter().flat_map(|it| self.stored_cell(data_type, it).values()).collect(),
+        )
     }
 
     /// Stops a request with several writes if a value that it names is not in the page cache.
@@ -92,26 +159,25 @@ impl Execution<'_> {
 
     /// Has those of these values read that are not in the page cache, and stops if there are any.
     fn wait_for(&mut self, values: Vec<(Dot, ValuePointer)>) -> Result<(), Stop> {
-        let mut dots = BTreeSet::new();
+        let mut attempt = Attempt::default();
         let mut bytes = 0;
-        let mut is_waiting = false;
         for (dot, pointer) in values {
+            if attempt.is_full() || bytes >= WARMED_BYTES_MAX {
+                break;
+            }
             let is_stored = self.scratch().is_none_or(|it| it.value(pointer).is_none());
-            let is_new = self.core.gate.may_wait_for(self.gate_token, dot) && !dots.contains(&dot);
-            if is_stored && is_new && bytes < WARMED_BYTES_MAX {
-                dots.insert(dot);
+            if is_stored
+                && self.core.gate.may_wait_for(self.gate_token, dot)
+                && attempt.values.insert(dot)
+            {
                 bytes += u64::from(pointer.len);
                 if let Some(ticket) = self.core.store.warm_value(pointer) {
                     self.core.gate.close_for(self.gate_token, ticket);
-                    is_waiting = true;
+                    attempt.reads += 1;
                 }
             }
         }
-        if is_waiting {
-            self.core.gate.note_attempt(self.gate_token, dots.into_iter().collect());
-            return Err(Stop::Cold);
-        }
-        Ok(())
+        self.end_attempt(attempt)
     }
 
     /// The values of the TTL record, and of the members that the commands name and read.
@@ -127,9 +193,7 @@ impl Execution<'_> {
             false => self.core.config.members_per_step,
         };
         for (data_type, member) in BTreeSet::from_iter(cells.take(limit)) {
-            let cell = self.stored_cell(data_type, member);
-            values.extend(cell.entry.values());
-            values.extend(cell.subtotals.iter().flat_map(|(_, entry)| entry.values()));
+            values.extend(self.stored_cell(data_type, member).values());
         }
         values
     }

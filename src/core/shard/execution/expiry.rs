@@ -20,6 +20,7 @@ use ringdove_protocol::types::{
 
 use super::{ENDED_AT, Execution, Hidden, Progress, Stop, Visible};
 use crate::expiry::background::HeldTtlRecord;
+use crate::shard::in_flight::gate::Attempt;
 use crate::shard::local_replica::written::written_with;
 use crate::shard::local_replica::{is_number, may_be_number};
 use crate::storage::ValuePointer;
@@ -28,6 +29,9 @@ impl Execution<'_> {
     /// The key of the TTL record's entry, and its values.
     pub(super) fn stored_ttl_records(&mut self) -> Result<(Key, Vec<(Dot, Value)>), Stop> {
         let key = Subkey::ttl_record().key(self.key);
+        let mut attempt = Attempt::default();
+        self.warm_rows(&key, 1, &mut attempt);
+        self.end_attempt(attempt)?;
         let values = self.read(&key, &self.entry(&key), |_, _| true)?;
         Ok((key, values))
     }
@@ -185,6 +189,8 @@ impl Execution<'_> {
             if progress.cursor.is_some() {
                 self.shorten_step();
             }
+            let first = || Subkey::position(self.key, Section::TtlRecord, 0);
+            self.await_rows(&progress.cursor.clone().unwrap_or_else(first))?;
             // One entry more than there are steps, so that the loop pauses unless it is the end.
             for stored in self.entries_from(progress.cursor.as_ref(), self.steps + 1) {
                 let (key, entry) = &stored;

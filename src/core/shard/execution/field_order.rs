@@ -37,6 +37,7 @@ impl Execution<'_> {
         if count > SMALL_HASH_FIELDS_MAX {
             return Ok(None);
         }
+        self.await_cells(DataType::Hash, 0)?;
         // A removed counter leaves a void cell for a while, and their number has no limit.
         let cells_max = 4 * SMALL_HASH_FIELDS_MAX as usize;
         let cells = self.cells_of(DataType::Hash, 0).take(cells_max).filter(|it| it.is_live);

@@ -49,9 +49,9 @@ impl Execution<'_> {
 
     /// Removes the members, increments and TTL record that the key had when the command began.
     fn delete_subkeys(&mut self, progress: &mut Progress) -> Result<(), Stop> {
-        if self.collection().is_none() {
+        let Some(has_ttl_record) = self.collection().map(|it| it.has_ttl_record()) else {
             return Ok(());
-        }
+        };
         if self.key.is_serial() && self.deletable_entries().is_some() {
             return self.end_collection();
         }
@@ -60,8 +60,10 @@ impl Execution<'_> {
         }
         let from = progress
             .cursor
-            .take()
+            .clone()
             .unwrap_or_else(|| Subkey::position(self.key, Section::TtlRecord, 0));
+        self.await_rows(&from)?;
+        progress.cursor = None;
         // One cell more than there are steps, so that the loop pauses unless it is the end.
         for cell in Vec::from_iter(self.cells_from(&from).take(self.steps + 1)) {
             progress.cursor = Some(cell.first);
@@ -88,6 +90,10 @@ impl Execution<'_> {
             if cell.data_type != DataType::String {
                 self.delete_older(&stored.key, &stored.entry, progress)?;
             }
+        }
+        // A look for a missing record would read the runs, now that the key has left the cache.
+        if !has_ttl_record {
+            return Ok(());
         }
         let ttl_record = Subkey::ttl_record().key(self.key);
         self.delete_older(&ttl_record, &self.entry(&ttl_record), progress)

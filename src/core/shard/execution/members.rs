@@ -146,6 +146,7 @@ impl Execution<'_> {
     ) -> Result<CommandResult, Stop> {
         self.check_type(data_type)?;
         self.paged(|it| {
+            it.await_cells(data_type, cursor)?;
             let most = limit.map_or(it.steps, |limit| it.steps.min(limit.max(1) as usize));
             // The cursor is a hash, so a page must not end between two members with the same one.
             let (mut cells, mut next) = (Vec::<super::cells::FoundCell>::new(), None);

@@ -9,12 +9,15 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
-use rand::RngExt;
+use rand::rngs::ChaCha8Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use ringdove_protocol::types::{Content, DataType};
+use rand::{RngExt, SeedableRng};
+use ringdove_protocol::key::Key;
+use ringdove_protocol::types::{Content, DataType, Section, Subkey};
 use ringdove_protocol::wire::{CommandError, CommandResult};
 
 use super::{Execution, Stop};
+use crate::shard::in_flight::gate::Attempt;
 
 /// A sample from a collection with up to this many members is drawn from a list of all.
 const LISTED_MAX: u64 = 256;
@@ -28,6 +31,14 @@ const MEMBERS_PER_INTERVAL: u64 = 4;
 const PLACES: usize = 12;
 /// The end of the range of members' hashes.
 const HASH_END: u64 = 1 << 53;
+
+/// What is to be drawn.
+struct Draw {
+    data_type: DataType,
+    count: usize,
+    distinct: bool,
+    rng: ChaCha8Rng,
+}
 
 impl Execution<'_> {
     pub(super) fn sample(
@@ -45,10 +56,23 @@ impl Execution<'_> {
         if count > most {
             return Err(too_large);
         }
-        self.paged(|it| {
-            let names = it
-                .draw_by_hash(data_type, count as usize, distinct)
-                .unwrap_or_else(|| it.draw_from_list(data_type, count as usize, distinct));
+        // After a wait for the disk, the same members are drawn again.
+        let seed = self.core.gate.take_seed(self.gate_token);
+        let seed = seed.unwrap_or_else(|| self.core.rng.random());
+        let mut draw = Draw {
+            data_type,
+            count: count as usize,
+            distinct,
+            rng: ChaCha8Rng::seed_from_u64(seed),
+        };
+        let sample = self.paged(|it| {
+            let names = match it.draw_by_hash(&mut draw)? {
+                Some(names) => names,
+                None => it.draw_from_list(&mut draw)?,
+            };
+            if contents {
+                it.await_values_of(data_type, &names)?;
+            }
             it.steps = it.steps.saturating_sub(names.len());
             let mut members = Vec::with_capacity(names.len());
             for name in names {
@@ -59,62 +83,88 @@ impl Execution<'_> {
                 members.push((name, content));
             }
             Ok(CommandResult::Members { members, next: None })
-        })
+        });
+        if sample == Err(Stop::Cold) {
+            self.core.gate.keep_seed(self.gate_token, seed);
+        }
+        sample
     }
 
-    fn draw_from_list(&mut self, data_type: DataType, count: usize, distinct: bool) -> Vec<Bytes> {
+    fn draw_from_list(&mut self, draw: &mut Draw) -> Result<Vec<Bytes>, Stop> {
+        let Draw { data_type, count, distinct, ref mut rng } = *draw;
         let len = self.member_count(data_type) as usize;
+        let mut attempt = Attempt::default();
+        self.warm_rows(&self.position_of(data_type, 0), len, &mut attempt);
+        self.end_attempt(attempt)?;
         let live = self.cells_of(data_type, 0).filter(|cell| cell.is_live);
         let mut names = Vec::from_iter(live.take(len).map(|cell| cell.member));
         if !distinct {
-            return (0..count).filter_map(|_| names.choose(&mut self.core.rng).cloned()).collect();
+            return Ok((0..count).filter_map(|_| names.choose(rng).cloned()).collect());
         }
-        names.shuffle(&mut self.core.rng);
+        names.shuffle(rng);
         names.truncate(count);
-        names
+        Ok(names)
     }
 
     /// Draws members by rejection sampling. Returns `None` if listing all of them is cheaper.
-    fn draw_by_hash(
-        &mut self,
-        data_type: DataType,
-        count: usize,
-        distinct: bool,
-    ) -> Option<Vec<Bytes>> {
+    fn draw_by_hash(&mut self, draw: &mut Draw) -> Result<Option<Vec<Bytes>>, Stop> {
+        let Draw { data_type, count, distinct, ref mut rng } = *draw;
         let len = self.member_count(data_type);
         if len <= LISTED_MAX.max((2 * PLACES * count) as u64) {
-            return None;
+            return Ok(None);
         }
-        let hashes = self.hashes_in_use(data_type)?;
+        let Some(hashes) = self.hashes_in_use(data_type)? else { return Ok(None) };
         let intervals = len / MEMBERS_PER_INTERVAL;
         let width = (hashes.end - hashes.start).div_ceil(intervals);
         let mut visits_left = len as usize;
         let mut drawn = BTreeSet::new();
         let mut names = Vec::with_capacity(count);
-        while names.len() < count {
-            let start = hashes.start + width * self.core.rng.random_range(0..intervals);
+        let mut attempt = Attempt::default();
+        // The intervals that are being read are passed over, so that all are read side by side.
+        let mut cold_intervals = 0;
+        let tries_per_member = PLACES / MEMBERS_PER_INTERVAL as usize;
+        while names.len() + cold_intervals / tries_per_member < count && !attempt.is_full() {
+            let start = hashes.start + width * rng.random_range(0..intervals);
+            let place = rng.random::<f64>();
+            if self.warm_rows(&self.position_of(data_type, start), PLACES, &mut attempt) {
+                cold_intervals += 1;
+                continue;
+            }
             let within = self.cells_of(data_type, start).take_while(|it| it.hash < start + width);
             let cells = Vec::from_iter(within.filter(|cell| cell.is_live));
-            visits_left = visits_left.checked_sub(cells.len() + 1)?;
-            let place = self.core.rng.random_range(0..PLACES.max(cells.len()));
-            if let Some(cell) = cells.get(place)
+            let Some(left) = visits_left.checked_sub(cells.len() + 1) else { break };
+            visits_left = left;
+            if let Some(cell) = cells.get((place * PLACES.max(cells.len()) as f64) as usize)
                 && (!distinct || drawn.insert(cell.member.clone()))
             {
                 names.push(cell.member.clone());
             }
         }
-        Some(names)
+        self.end_attempt(attempt)?;
+        Ok(Some(names).filter(|it| it.len() == count))
+    }
+
+    fn position_of(&self, data_type: DataType, hash: u64) -> Key {
+        Subkey::position(self.key, Section::Cells(data_type), hash)
+    }
+
+    /// The hash of the first cell from a hash on.
+    fn next_hash(&mut self, data_type: DataType, from: u64) -> Result<Option<u64>, Stop> {
+        let mut attempt = Attempt::default();
+        self.warm_rows(&self.position_of(data_type, from), PLACES, &mut attempt);
+        self.end_attempt(attempt)?;
+        Ok(self.cells_of(data_type, from).next().map(|cell| cell.hash))
     }
 
     /// A range that has the hashes of all members, and little more. It is narrow if a client has
     /// removed or copied members in the order of a scan.
-    fn hashes_in_use(&self, data_type: DataType) -> Option<Range<u64>> {
-        let start = self.cells_of(data_type, 0).next()?.hash;
+    fn hashes_in_use(&mut self, data_type: DataType) -> Result<Option<Range<u64>>, Stop> {
+        let Some(start) = self.next_hash(data_type, 0)? else { return Ok(None) };
         let mut end = HASH_END;
         loop {
             let earlier = end - (end - start).div_ceil(8);
-            if self.cells_of(data_type, earlier).next().is_some() {
-                return Some(start..end);
+            if self.next_hash(data_type, earlier)?.is_some() {
+                return Ok(Some(start..end));
             }
             end = earlier;
         }

@@ -64,6 +64,7 @@ impl Execution<'_> {
         let cells = match data_type {
             DataType::String => vec![(from, Bytes::new())],
             _ => {
+                self.await_rows(&from)?;
                 let cells = self.cells_from(&from).take_while(|cell| {
                     cell.data_type == data_type && receipt.next.is_none_or(|next| cell.hash < next)
                 });

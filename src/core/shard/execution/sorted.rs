@@ -48,6 +48,7 @@ impl Execution<'_> {
     /// Goes on building an order, and then updates the members that have changed.
     fn update_order(&mut self, cached: &mut CachedOrder) -> Result<(), Stop> {
         if let Some(from) = cached.unbuilt_from {
+            self.await_cells(SortedSet, from)?;
             // One cell more than there are steps, so that the loop pauses unless it is the end.
             for cell in Vec::from_iter(self.cells_of(SortedSet, from).take(self.steps + 1)) {
                 cached.unbuilt_from = Some(cell.hash);

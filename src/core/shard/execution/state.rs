@@ -75,6 +75,7 @@ impl Execution<'_> {
         if plain.len() > 1 {
             plain = self.shown_values()?.into_iter().map(|(dot, _)| dot).collect();
         }
+        self.await_rows(&Subkey::position(self.key, Section::TtlRecord, 0))?;
         Ok(self.subkey_dots(false).map(|below| Version::of(plain.into_iter().chain(below))))
     }
 

@@ -6,6 +6,7 @@ use ringdove_protocol::ring::Slot;
 
 use super::{MAX_SLEEP, RESCAN_DELAY, STEP_PAUSE, has_turn};
 use crate::shard::core::Core;
+use crate::storage::Scan;
 
 /// The most entries that one step scans for their deadlines.
 const SCANNED_ENTRIES_MAX: u64 = 4_096;
@@ -44,7 +45,7 @@ impl DeadlineScan {
                 return;
             };
             if has_turn(core, at, slot.first_token()) {
-                if core.store.defers_scan(slot, None) {
+                if core.store.defers_scan(Scan::Deadlines, slot, None) {
                     return;
                 }
                 scanned += core.store.list_deadlines(slot, now.wall_ms);

@@ -39,7 +39,7 @@ use super::local_replica::{is_number, may_be_number};
 use super::put::{FastDelete, Puts};
 use super::replies::ReplyTo;
 use crate::expiry::background::{removal_time, turn_at};
-use crate::storage::Expiry;
+use crate::storage::{Expiry, Scan};
 
 pub(super) use credit::Credit;
 pub(super) use deadline_scan::DeadlineScan;
@@ -188,7 +188,12 @@ impl Removals {
         if self.rescan_at.take_if(|again| *again <= now.elapsed).is_some() {
             self.last = None;
         }
+        let last = self.last;
         let due = self.take_due(core, room);
+        if core.store.defers_lookups(Scan::Expiry, due.iter().map(|(_, token, _)| *token)) {
+            self.last = last;
+            return;
+        }
         self.backlog_ms = due.first().map_or(0, |(at, ..)| now.wall_ms - at);
         if !has_confirmations(core) {
             return due.into_iter().for_each(|expiry| self.remove_by_read(core, gets, expiry));

@@ -145,6 +145,8 @@ pub(in crate::shard) enum Ready {
     NoReplica(ReplyTo, Request, Option<FailureReason>),
     /// A routed request has waited, and is now coordinated here.
     Coordinate(ReplyTo, Box<Request>),
+    /// The same, after it has waited for its key to be read from the disk.
+    CoordinateLoaded(ReplyTo, Box<Request>),
     /// The write with this ID was not sent to a member, because its lanes are full.
     NotSent(MemberNumber, u64),
     /// The group or the write with this ID may leave the queue of its key.

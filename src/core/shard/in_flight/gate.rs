@@ -10,16 +10,18 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use ringdove_protocol::causality::Dot;
-use ringdove_protocol::ring::Token;
+use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::wire::Request;
 
 use super::waiting::Waiting;
 use crate::shard::event::Event;
-use crate::storage::ReadTicket;
+use crate::shard::replies::ReplyTo;
+use crate::storage::{ColdRows, READS_PER_STEP, ReadTicket};
 
 /// How often commands begin again without getting any further. After that they block. Only a script
 /// that finds its members one by one gets there.
 const ATTEMPTS_MAX: u32 = 16;
-/// How many values of a key are remembered as read.
+/// How many values and parts of runs of a key are remembered as read.
 const WARMED_MAX: usize = 16_384;
 
 /// Work that waits for the disk.
@@ -27,10 +29,14 @@ const WARMED_MAX: usize = 16_384;
 pub(in crate::shard) enum Held {
     /// The group of commands with this ID.
     Group(u64),
+    /// The next turn of the serial operations in this slot.
+    Turn(Slot),
     /// The shard's own part of the page of keys with this ID.
     List(u64),
     /// The request with this ID in [`Gate::requests`].
     Request(u64),
+    /// The same, if it has been admitted.
+    Admitted(u64),
     /// The event of any other frame from a member.
     Frame(Box<Event>),
 }
@@ -38,24 +44,62 @@ pub(in crate::shard) enum Held {
 /// A client's or a member's request that waits for the disk.
 #[derive(Debug)]
 pub(in crate::shard) struct HeldRequest {
-    pub(in crate::shard) event: Box<Event>,
+    pub(in crate::shard) stage: RequestStage,
     /// The end of its timeout.
     pub(in crate::shard) deadline: Duration,
 }
 
-/// The reads for one token, and the work that waits for all of them.
+/// How far a request had got when it began to wait.
+#[derive(Debug)]
+pub(in crate::shard) enum RequestStage {
+    /// It has just arrived with this event.
+    Arrived(Box<Event>),
+    /// It has been admitted, and this shard coordinates it.
+    Admitted(ReplyTo, Box<Request>),
+}
+
+/// The reads for one token, and the work that waits for them.
 #[derive(Debug, Default)]
 struct Queue {
-    reads: usize,
-    held: Vec<Held>,
-    has_frames: bool,
+    reads: BTreeSet<ReadTicket>,
+    /// Oldest first, each with the last read that had begun by then. Waiting for later reads too, it
+    /// could wait for as long as requests for the key keep coming.
+    held: VecDeque<(ReadTicket, Held)>,
+    /// How many of those are frames or requests, and how many of these have been admitted.
+    frames: usize,
+    admitted: usize,
+}
+
+impl Held {
+    fn is_frame(&self) -> bool {
+        matches!(self, Held::Request(_) | Held::Admitted(_) | Held::Frame(_))
+    }
+}
+
+/// What one attempt of commands has begun to read, or has found in the page cache.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct Attempt {
+    pub(in crate::shard) values: BTreeSet<Dot>,
+    pub(in crate::shard) rows: BTreeSet<ColdRows>,
+    /// The number of reads that it waits for.
+    pub(in crate::shard) reads: usize,
+}
+
+impl Attempt {
+    /// Whether it may begin no more reads. The next attempt goes on from there.
+    pub(in crate::shard) fn is_full(&self) -> bool {
+        self.reads >= READS_PER_STEP
+    }
 }
 
 /// What has been read for the commands on one key.
 #[derive(Debug, Default)]
 struct Warmed {
     values: BTreeSet<Dot>,
+    rows: BTreeSet<ColdRows>,
     attempts: u32,
+    /// The seed of a random choice, so that the next attempt needs what has been read.
+    seed: Option<u64>,
 }
 
 /// The work that waits for the disk, by token.
@@ -81,7 +125,12 @@ impl Gate {
     /// Whether frames for a token wait, so that later ones must wait too.
     #[inline]
     pub(in crate::shard) fn holds_frames(&self, token: Token) -> bool {
-        !self.queues.is_empty() && self.queues.get(&token).is_some_and(|queue| queue.has_frames)
+        !self.queues.is_empty() && self.queues.get(&token).is_some_and(|queue| queue.frames > 0)
+    }
+
+    /// Whether requests for a token wait that have been admitted.
+    pub(in crate::shard) fn holds_admitted(&self, token: Token) -> bool {
+        self.queues.get(&token).is_some_and(|queue| queue.admitted > 0)
     }
 
     /// How many reads are in flight.
@@ -91,27 +140,32 @@ impl Gate {
 
     /// Closes the gate for a token until this read has finished.
     pub(in crate::shard) fn close_for(&mut self, token: Token, ticket: ReadTicket) {
-        self.queues.entry(token).or_default().reads += 1;
+        self.queues.entry(token).or_default().reads.insert(ticket);
         self.tickets.insert(ticket, token);
     }
 
     /// Holds back work. The gate must be closed for its token.
     pub(in crate::shard) fn hold(&mut self, token: Token, work: Held) {
         let queue = self.queues.get_mut(&token).expect("the gate is closed");
-        queue.has_frames |= matches!(work, Held::Request(_) | Held::Frame(_));
-        queue.held.push(work);
+        queue.frames += usize::from(work.is_frame());
+        queue.admitted += usize::from(matches!(work, Held::Admitted(_)));
+        queue.held.push_back((*queue.reads.last().expect("the gate is closed"), work));
     }
 
     /// Handles a finished read, and returns the work that can go on, oldest first.
     pub(in crate::shard) fn on_read(&mut self, ticket: ReadTicket) -> Vec<Held> {
         let Some(token) = self.tickets.remove(&ticket) else { return Vec::new() };
-        let mut queue = self.queues.remove(&token).expect("a ticket belongs to a queue");
-        queue.reads -= 1;
-        if queue.reads == 0 {
-            return queue.held;
+        let queue = self.queues.get_mut(&token).expect("a ticket belongs to a queue");
+        queue.reads.remove(&ticket);
+        let oldest = queue.reads.first().copied();
+        let count = queue.held.partition_point(|(last, _)| oldest.is_none_or(|it| *last < it));
+        let released = Vec::from_iter(queue.held.drain(..count).map(|(_, work)| work));
+        queue.frames -= released.iter().filter(|it| it.is_frame()).count();
+        queue.admitted -= released.iter().filter(|it| matches!(it, Held::Admitted(_))).count();
+        if oldest.is_none() {
+            self.queues.remove(&token);
         }
-        self.queues.insert(token, queue);
-        Vec::new()
+        released
     }
 
     /// Whether commands may still wait for a value. They never do so twice, because some file
@@ -121,19 +175,37 @@ impl Gate {
         warmed.is_none_or(|it| it.attempts < ATTEMPTS_MAX && !it.values.contains(&value))
     }
 
-    /// Records that commands wait for these values, and will then begin again.
-    pub(in crate::shard) fn note_attempt(&mut self, token: Token, values: Vec<Dot>) {
+    /// The same for rows of the index.
+    pub(in crate::shard) fn may_wait_for_rows(&self, token: Token, rows: &ColdRows) -> bool {
+        let warmed = self.warmed.get(&token);
+        warmed.is_none_or(|it| it.attempts < ATTEMPTS_MAX && !it.rows.contains(rows))
+    }
+
+    /// Records that commands wait for the reads of an attempt, and will then begin again.
+    pub(in crate::shard) fn note_attempt(&mut self, token: Token, attempt: Attempt) {
         let warmed = self.warmed.entry(token).or_default();
-        warmed.attempts += 1;
-        warmed.values.extend(values);
+        warmed.attempts += u32::from(!attempt.is_full());
+        warmed.values.extend(attempt.values);
+        warmed.rows.extend(attempt.rows);
+    }
+
+    /// Keeps the seed of a random choice for the next attempt.
+    pub(in crate::shard) fn keep_seed(&mut self, token: Token, seed: u64) {
+        self.warmed.entry(token).or_default().seed = Some(seed);
+    }
+
+    /// Takes the seed that the last attempt has kept.
+    pub(in crate::shard) fn take_seed(&mut self, token: Token) -> Option<u64> {
+        self.warmed.get_mut(&token)?.seed.take()
     }
 
     /// Records that the commands on a key have got further.
     pub(in crate::shard) fn note_progress(&mut self, token: Token) {
         if let Some(warmed) = self.warmed.get_mut(&token) {
             warmed.attempts = 0;
-            if warmed.values.len() > WARMED_MAX {
+            if warmed.values.len() + warmed.rows.len() > WARMED_MAX {
                 warmed.values.clear();
+                warmed.rows.clear();
             }
         }
     }

@@ -48,7 +48,8 @@ fn own_slots(ring: &Ring, me: MemberNumber) -> u128 {
 /// Samples the first local keys from the start of the page, within its bucket if it has one.
 /// Returns how many it looked at, and how many of them have the prefix.
 fn sample(core: &Core, asked: &PageRequest) -> (u128, u128) {
-    if asked.wanted.prefix.is_empty() {
+    // A better estimate is not worth a wait for the disk.
+    if asked.wanted.prefix.is_empty() || core.store.has_cold_rows_from(asked.from) {
         return (0, 0);
     }
     let first = asked.from.slot();

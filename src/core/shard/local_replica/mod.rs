@@ -31,7 +31,7 @@ use ringdove_protocol::types::{Decimal, Subkey, TtlRecord};
 
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
-use crate::storage::{Body, ValuePointer};
+use crate::storage::{Body, Scan, ValuePointer};
 
 /// A stored value with more bytes than this, including its metadata, is not taken for a number.
 const NUMBER_RECORD_MAX: u32 = 1024;
@@ -244,9 +244,10 @@ impl Core {
     /// Strips the next residual contexts that wait for it, at most `limit`. Returns how many.
     pub(in crate::shard) fn strip_waiting(&mut self, limit: usize) -> usize {
         let keys = self.entry_counts.take_unstripped(limit);
+        let is_cold = self.store.defers_keys(Scan::Residues, keys.iter().map(|(_, key)| key));
         for (slot, key) in &keys {
             // A full disk must keep its reserve. The rounds of anti-entropy strip the rest.
-            if self.disk_has_room() {
+            if self.disk_has_room() && !is_cold {
                 self.strip_residual(*slot, key);
             }
         }

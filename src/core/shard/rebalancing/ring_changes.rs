@@ -8,6 +8,10 @@ use ringdove_protocol::ring::{Slot, View};
 
 use crate::shard::Shard;
 
+/// Further slots wait for a later round while the store is dropping this many entries, because it cannot
+/// save its index meanwhile.
+const DROPPING_ENTRIES_MAX: u64 = 250_000;
+
 impl Shard {
     /// Works out from a new ring which slots this node must copy, and which it will drop.
     pub(in crate::shard) fn update_transitions(&mut self, view: &View) {
@@ -49,6 +53,9 @@ impl Shard {
     pub(in crate::shard) fn drop_old_copies(&mut self, view: &View, covered: Vec<Slot>) {
         let dropped_before = self.core.metrics.slots_dropped;
         for slot in covered {
+            if self.core.store.dropping_entries() >= DROPPING_ENTRIES_MAX {
+                break;
+            }
             // The replicas still copy from the old set, of which this node is a part.
             // Skipped slots are considered again in a later round.
             if view.ring.partition(slot).keeps_old_copies() || self.is_slot_in_use(slot) {

@@ -34,7 +34,7 @@ use crate::shard::in_flight::continuations::AfterRead;
 use crate::shard::in_flight::waiting::Waiting;
 use crate::shard::replica_sets::classes::leading_slot;
 use crate::shard::replies::Head;
-use crate::storage::{Body, Position, ValuePointer};
+use crate::storage::{Body, Position, Scan, ValuePointer};
 
 /// What a key costs the disk besides the bytes of its values, and how much one step may cost.
 const KEY_COST: u64 = 4 << 10;
@@ -136,7 +136,10 @@ impl Scrub {
             return;
         }
         if self.busy.len() > self.repairs.len()
-            || self.at.as_ref().is_some_and(|(slot, at)| core.store.defers_scan(*slot, Some(at)))
+            || self
+                .at
+                .as_ref()
+                .is_some_and(|(slot, at)| core.store.defers_scan(Scan::Scrub, *slot, Some(at)))
         {
             self.next_step = now + DISK_RETRY_DELAY;
             return;
@@ -147,8 +150,20 @@ impl Scrub {
         let (first, after) = self.at.take().unzip();
         let first = first.unwrap_or(leading_slot(0));
         let mut cost = 0;
+        let mut has_read_rows = false;
         let mut some = Vec::new();
         'walk: for slot in core.store.occupied_from(first) {
+            // The search in a slot takes time even if most of its rows have been removed.
+            if core.store.stored_entries_of(slot).is_some_and(|it| it > 0) {
+                let start = (slot.first_token(), Key::FIRST);
+                let is_unchecked = !std::mem::replace(&mut has_read_rows, true)
+                    && (slot != first || after.is_none());
+                if cost >= STEP_COST || is_unchecked {
+                    self.at = Some((slot, start));
+                    break;
+                }
+                cost += KEY_COST;
+            }
             for (at, entry) in core.store.walk(slot, after.as_ref().filter(|_| slot == first)) {
                 cost += KEY_COST
                     + entry.values().iter().map(|(_, pointer)| u64::from(pointer.len)).sum::<u64>();

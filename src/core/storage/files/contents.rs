@@ -4,11 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
+use std::ops::Range;
 
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 
 use super::disk::{another_length, nearly_full};
+use super::memory_pages::MemoryPages;
 use crate::storage::{FileName, ReadTicket};
 
 /// The unit that a disk writes atomically.
@@ -87,6 +89,8 @@ pub(super) struct Shared {
     /// Reads that will complete later.
     pub(super) waiting: Vec<WaitingRead>,
     pub(super) later: f64,
+    /// If there is a page cache, it decides which reads complete later.
+    pub(super) pages: Option<MemoryPages>,
     pub(super) calls: u64,
     pub(super) fault: Option<(u64, Fault)>,
     /// Kinds whose next call fails.
@@ -132,6 +136,18 @@ impl Shared {
         Ok(())
     }
 
+    /// Puts bytes into the page cache, if there is one.
+    pub(super) fn cache(&mut self, name: &str, bytes: Range<u64>) {
+        if let Some(pages) = &mut self.pages {
+            pages.add(name, bytes);
+        }
+    }
+
+    /// Whether bytes are in the page cache, if there is one.
+    pub(super) fn is_cached(&mut self, name: &str, offset: u64, len: usize) -> Option<bool> {
+        Some(self.pages.as_mut()?.has(name, offset..offset + len as u64))
+    }
+
     pub(super) fn used(&self) -> u64 {
         self.files.values().map(|file| file.seen.len() as u64).sum()
     }
@@ -147,6 +163,7 @@ impl Shared {
         };
         file.seen[offset..end].copy_from_slice(bytes);
         file.unsynced.push(Write { number, offset, bytes: bytes.to_vec() });
+        self.cache(name, offset as u64..end as u64);
         Ok(())
     }
 
@@ -155,6 +172,7 @@ impl Shared {
         if self.bad_bytes.iter().any(|(file, at)| file == name && (offset..end).contains(at)) {
             return Err(rustix::io::Errno::IO.into());
         }
+        self.cache(name, offset..end);
         let file = self.file(name)?;
         let range = offset.min(usize::MAX as u64) as usize..end.min(usize::MAX as u64) as usize;
         let bytes = file.seen.get(range).map(<[u8]>::to_vec);

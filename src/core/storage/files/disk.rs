@@ -68,6 +68,10 @@ pub trait Disk: Any + Send {
     /// Overwrites bytes, which are durable only after an fsync. After an error some of them may
     /// have been written.
     fn write(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()>;
+    /// Like [`Disk::write`], at the end of the written part of a file whose rest is zeros.
+    fn append(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.write(name, offset, bytes)
+    }
     /// Reads exactly `len` bytes.
     fn read(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead>;
     /// Like [`Disk::read`], for bytes that no client waits for.

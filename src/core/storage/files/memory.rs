@@ -62,6 +62,7 @@ impl MemoryDisk {
             tickets: 0,
             waiting: Vec::new(),
             later: 0.0,
+            pages: None,
             calls: 0,
             fault: None,
             armed: BTreeSet::new(),
@@ -82,6 +83,12 @@ impl MemoryDisk {
         self.shared().later = probability;
     }
 
+    /// Drops the pages from the page cache that have not been used lately. From the first call on,
+    /// exactly those reads are answered with a ticket that need such a page.
+    pub fn evict_pages(&self) {
+        self.shared().pages.get_or_insert_default().evict();
+    }
+
     /// Completes the waiting reads in random order: returns their tickets and results.
     pub fn take_due_reads(&self) -> Vec<(ReadTicket, Result<Vec<u8>, String>)> {
         let mut shared = self.shared();
@@ -90,6 +97,9 @@ impl MemoryDisk {
         while !waiting.is_empty() {
             let at = shared.rng.random_range(0..waiting.len());
             let WaitingRead { ticket, name, offset, len } = waiting.swap_remove(at);
+            if let Some(pages) = &mut shared.pages {
+                pages.add_read(&name, offset..offset + u64::from(len));
+            }
             let bytes = shared.disarm(DiskCall::Read);
             let bytes = bytes.and_then(|()| shared.read(&name, offset, len));
             due.push((ticket, bytes.map_err(|error| error.to_string())));
@@ -302,7 +312,10 @@ impl Disk for MemoryDisk {
     fn read(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead> {
         let mut shared = self.shared();
         let later = shared.later;
-        let later = later > 0.0 && shared.rng.random_bool(later);
+        let later = match shared.is_cached(name, offset, len as usize) {
+            Some(is_cached) => !is_cached,
+            None => later > 0.0 && shared.rng.random_bool(later),
+        };
         if later {
             shared.count()?;
             shared.tickets += 1;
@@ -315,7 +328,8 @@ impl Disk for MemoryDisk {
     }
 
     fn fill_at_once(&mut self, name: &str, offset: u64, bytes: &mut [u8]) -> io::Result<bool> {
-        if self.shared().later > 0.0 {
+        let is_cached = self.shared().is_cached(name, offset, bytes.len());
+        if !is_cached.unwrap_or_else(|| self.shared().later == 0.0) {
             return Ok(false);
         }
         self.fill(name, offset, bytes).map(|()| true)
@@ -360,6 +374,7 @@ impl IndexFiles for MemoryDisk {
         }
         shared.check_free_space(bytes.len() as u64)?;
         shared.removed.remove(name);
+        shared.cache(name, 0..bytes.len() as u64);
         shared.files.insert(name.to_owned(), File::durable(bytes));
         fault
     }
@@ -418,7 +433,10 @@ impl MakeHandle for MemoryMake {
             }
             FileChange::ReadAhead(names, reader) => {
                 for name in names {
-                    reader.examine(name, &mut &shared.file(name)?.seen[..]);
+                    let bytes = &shared.file(name)?.seen;
+                    reader.examine(name, &mut &bytes[..]);
+                    let len = bytes.len() as u64;
+                    shared.cache(name, 0..len);
                 }
             }
             FileChange::Trim { saved, gone } => shared.trim(saved, gone, fault.is_err()),

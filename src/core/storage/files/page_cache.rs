@@ -8,6 +8,10 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
+/// The most reads that miss the page cache which one step of any work begins. The kernel submits such a read
+/// even if the caller does not wait for it, and puts the caller to sleep once the device's queue is full.
+pub const READS_PER_STEP: usize = 32;
+
 /// Identifies a read in flight. A disk never reuses a ticket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadTicket(pub u64);
@@ -21,6 +25,8 @@ pub struct ReadJob {
     pub(super) len: u32,
     /// Whether no client waits for it.
     pub is_background: bool,
+    /// Its clones count the jobs that have not ended.
+    pub(super) _in_flight: Arc<()>,
 }
 
 impl ReadJob {

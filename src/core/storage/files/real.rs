@@ -14,8 +14,9 @@ use std::sync::{Arc, PoisonError};
 use super::directory::{Directory, DirectoryError, sync_directory};
 use super::disk::{FileChange, another_length};
 use super::index_files::IndexFiles;
+use super::last_page::LastPage;
 use super::open_files::OpenFiles;
-use super::page_cache::{ReadJob, fill_if_cached, is_in_memory};
+use super::page_cache::{READS_PER_STEP, ReadJob, fill_if_cached, is_in_memory};
 use super::real_index_files::RealFiles;
 use super::zeros::ZEROS;
 use crate::storage::{
@@ -49,8 +50,11 @@ pub struct RealDisk {
     /// Whether reads that miss the page cache become jobs.
     defers_reads: bool,
     read_jobs: Vec<ReadJob>,
+    /// Each job has a clone until it has ended.
+    in_flight: Arc<()>,
     /// The number of the last ticket.
     tickets: u64,
+    last_page: LastPage,
 }
 
 /// Runs `fdatasync` on one file.
@@ -75,7 +79,9 @@ impl RealDisk {
             files: OpenFiles::default(),
             defers_reads: false,
             read_jobs: Vec::new(),
+            in_flight: Arc::default(),
             tickets: 0,
+            last_page: LastPage::default(),
         };
         // A full disk must have room for a checkpoint, or no segment could be removed.
         disk.notes().keep_spare(0);
@@ -195,6 +201,33 @@ impl RealDisk {
         MetaFiles::of(self.directory.clone())
     }
 
+    fn read_or_defer(
+        &mut self,
+        name: &str,
+        offset: u64,
+        len: u32,
+        is_background: bool,
+    ) -> io::Result<DiskRead> {
+        let file = self.files.share(&self.directory.path, name)?;
+        // A look at the page cache would add to the device's queue, which is long already.
+        let is_deferred_unseen =
+            is_background && Arc::strong_count(&self.in_flight) > READS_PER_STEP;
+        if !is_deferred_unseen {
+            let mut bytes = vec![0; len as usize];
+            if !self.defers_reads {
+                return file.read_exact_at(&mut bytes, offset).map(|()| DiskRead::Now(bytes));
+            }
+            if fill_if_cached(&file, offset, &mut bytes) {
+                return Ok(DiskRead::Now(bytes));
+            }
+        }
+        self.tickets += 1;
+        let ticket = ReadTicket(self.tickets);
+        let _in_flight = Arc::clone(&self.in_flight);
+        self.read_jobs.push(ReadJob { ticket, file, offset, len, is_background, _in_flight });
+        Ok(DiskRead::Later(ticket))
+    }
+
     fn file(&mut self, name: &str) -> io::Result<&Arc<File>> {
         self.files.get(&self.directory.path, name)
     }
@@ -247,29 +280,21 @@ impl Disk for RealDisk {
     }
 
     fn write(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.last_page = LastPage::default();
         self.file(name)?.write_all_at(bytes, offset)
     }
 
+    fn append(&mut self, name: &str, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let file = self.files.get(&self.directory.path, name)?;
+        self.last_page.append(file, name, offset, bytes)
+    }
+
     fn read(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead> {
-        let mut bytes = vec![0; len as usize];
-        let file = self.files.share(&self.directory.path, name)?;
-        if !self.defers_reads {
-            return file.read_exact_at(&mut bytes, offset).map(|()| DiskRead::Now(bytes));
-        }
-        if fill_if_cached(&file, offset, &mut bytes) {
-            return Ok(DiskRead::Now(bytes));
-        }
-        self.tickets += 1;
-        let ticket = ReadTicket(self.tickets);
-        self.read_jobs.push(ReadJob { ticket, file, offset, len, is_background: false });
-        Ok(DiskRead::Later(ticket))
+        self.read_or_defer(name, offset, len, false)
     }
 
     fn read_in_background(&mut self, name: &str, offset: u64, len: u32) -> io::Result<DiskRead> {
-        let before = self.read_jobs.len();
-        let read = self.read(name, offset, len);
-        self.read_jobs[before..].iter_mut().for_each(|job| job.is_background = true);
-        read
+        self.read_or_defer(name, offset, len, true)
     }
 
     fn take_read_jobs(&mut self) -> Vec<ReadJob> {

@@ -16,7 +16,7 @@ use super::entry::{IndexEntry, account_replacement};
 use super::hints::PackedHint;
 use super::ordered::Lookup;
 use super::packed::PackedKey;
-use super::slots::{Counts, Index, LoggedDelete, SlotIndex};
+use super::slots::{Counts, Index, LoggedDelete};
 use super::space;
 use crate::storage::log::record::EntryDots;
 use crate::storage::{HintHead, HintId, ValuePointer};
@@ -56,6 +56,7 @@ impl Index {
             self.with_deletes.insert(slot);
         }
         for dot in deletes {
+            self.save_delete_before_change(slot, *dot);
             let logged = LoggedDelete { recorded, key: PackedKey::new(key) };
             self.space.add_live(logged.bytes());
             self.delete_memory += logged.memory();
@@ -107,7 +108,7 @@ impl Index {
         dots: &[Dot],
         now: Option<IndexEntry>,
     ) {
-        self.save_before_change(number);
+        self.save_entry_before_change(number, token, key);
         let Index { slots, space, fingerprints, buckets, deadlines, unsaved, .. } = self;
         if !dots.is_empty() {
             fingerprints.changed(number);
@@ -167,44 +168,6 @@ impl Index {
         }
     }
 
-    /// Empties the slot.
-    pub(in crate::storage) fn reset_slot(&mut self, slot: Slot) {
-        self.save_before_change(slot);
-        self.note_names_of(slot, false);
-        self.range_contexts.remove(&slot);
-        let mut space = std::mem::take(&mut self.space);
-        let mut deadlines = std::mem::take(&mut self.deadlines);
-        for (token, key, held) in self.held(slot, None, true) {
-            account_replacement(&mut space, &key.bytes(), Some(&held), None);
-            held.each_deadline(|dot, at| deadlines.remove_value((at, token, dot)));
-        }
-        for (key, summary) in self.summaries(slot, slot.first_token()) {
-            if let Some(at) = summary.due() {
-                deadlines.remove_collection(&(at, key));
-            }
-        }
-        deadlines.forget_unlisted(slot);
-        self.space = space;
-        self.deadlines = deadlines;
-        let Some(before) = self.slots[usize::from(slot.number())].take() else { return };
-        self.hide_rows_of(slot);
-        let from = (slot.first_token(), Key::FIRST);
-        let void_subtotals =
-            self.void_subtotals.range(from..).take_while(|(token, _)| token.slot() == slot);
-        Vec::from_iter(void_subtotals.cloned())
-            .iter()
-            .for_each(|at| _ = self.void_subtotals.remove(at));
-        self.buckets.forget(slot);
-        before.deletes.values().for_each(|one| self.space.mark_garbage(one.recorded, one.bytes()));
-        self.touched.remove(&slot);
-        self.fingerprints.emptied(slot);
-        self.counts.replace(before.counts, Counts::default());
-        self.memory -= before.memory();
-        self.with_deletes.remove(&slot);
-        self.delete_count -= before.deletes.len() as u64;
-        self.delete_memory -= before.deletes.values().map(LoggedDelete::memory).sum::<u64>();
-    }
-
     /// Adds these dots to the slot's clock.
     pub(in crate::storage) fn join_clock(&mut self, slot: Slot, clock: &DotSet) {
         // The next checkpoint replaces clock records, so compaction never has to move them.
@@ -219,9 +182,10 @@ impl Index {
         let number = slot;
         let slot = self.slot_mut(number);
         slot.mark.union(mark);
-        let SlotIndex { deletes, mark: marked, .. } = slot;
         // The log of a large collection is trimmed in parts, and each must not visit all of it.
-        let covered = Vec::from_iter(known_to(deletes, marked));
+        let covered = Vec::from_iter(known_to(&slot.deletes, &slot.mark));
+        covered.iter().for_each(|dot| self.save_delete_before_change(number, *dot));
+        let deletes = &mut self.slot_mut(number).deletes;
         let dropped = Vec::from_iter(covered.iter().filter_map(|dot| deletes.remove(dot)));
         if deletes.is_empty() {
             // An emptied `BTreeMap` keeps its last node, so replace it to free the memory.

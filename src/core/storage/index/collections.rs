@@ -159,6 +159,12 @@ impl Collections {
         before
     }
 
+    /// Takes any entry out of a slot that is being dropped.
+    pub(super) fn pop(&mut self) -> Option<(Position, IndexEntry)> {
+        self.by_dot.pop_first();
+        self.entries.pop_first()
+    }
+
     /// Takes an entry out of the cache, and returns the memory that this frees. `unindexed` gets its
     /// dots.
     pub(super) fn evict(&mut self, at: &Position, unindexed: &mut DotSet) -> u64 {

@@ -1,7 +1,7 @@
 //! A cut: the state of the index at one moment, as far as the runs do not have it yet.
 //!
-//! Each changed entry has the *stamp* of the cut that will save it. A cut copies the slots one by
-//! one between requests. A slot that is about to change is copied first, so the result is that of
+//! Each changed entry has the *stamp* of the cut that will save it. A cut copies the slots in short
+//! steps between requests. What is about to change is copied first, so the result is that of
 //! one moment. Another thread then writes the changed entries as a run.
 //!
 //! Invariant: a change stays in memory until a run has it. So a cut can be lost at any time, and the
@@ -12,14 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
+use ringdove_protocol::causality::Dot;
 use ringdove_protocol::fields::Reader;
 use ringdove_protocol::ring::Slot;
 
 use super::entry::IndexEntry;
 use super::name_changes::{self, Chunk};
+use crate::storage::Position;
 use crate::storage::files::index_files::IndexFiles;
 use crate::storage::runs::NAME_FRONT;
-use crate::storage::runs::run::{Run, RunPlan};
+use crate::storage::runs::run::{Run, RunPlan, RunWriter};
 
 /// The changes that no run has yet.
 #[derive(Debug)]
@@ -36,6 +38,8 @@ pub(in crate::storage) struct Unsaved {
     /// The slots with notes of removals, and those in which some of the notes can be dropped.
     pub(super) with_removals: BTreeSet<Slot>,
     pub(super) outdated: Vec<Slot>,
+    /// The last note that has been looked at in the last of those slots.
+    pub(super) outdated_after: Option<Position>,
 }
 
 impl Unsaved {
@@ -49,6 +53,7 @@ impl Unsaved {
             bytes_in_cuts: 0,
             with_removals: BTreeSet::new(),
             outdated: Vec::new(),
+            outdated_after: None,
         }
     }
 
@@ -85,14 +90,69 @@ impl Unsaved {
     }
 }
 
-/// The copy of one slot.
+/// What is copied next of a slot.
+#[derive(Debug)]
+pub(super) enum CopyStage {
+    /// The delete log, after a dot.
+    Deletes(Option<Dot>),
+    /// The entries, after a position.
+    Rows(Option<Position>),
+    Done,
+}
+
+impl Default for CopyStage {
+    fn default() -> Self {
+        CopyStage::Deletes(None)
+    }
+}
+
+/// The copy of one slot. Each step adds a buffer of its own, because growing one would copy all of it.
 #[derive(Debug, Default)]
 pub(super) struct SlotCopy {
-    /// Its part of the manifest.
-    pub(super) state: Vec<u8>,
+    pub(super) stage: CopyStage,
+    /// Whether any entry had changed when the cut began.
+    pub(super) has_rows: bool,
+    /// The slot's part of the manifest. The deletes are in any order, so `head` ends with those that were
+    /// copied out of turn.
+    pub(super) head: Vec<u8>,
+    pub(super) deletes: Vec<Vec<u8>>,
+    pub(super) tail: Vec<u8>,
+    /// The dots of the delete log that the steps must skip, because they have changed since the cut began.
+    pub(super) changed_deletes: BTreeSet<Dot>,
     /// For each changed entry the key and the value of its row, as two byte strings. An empty value
     /// is a tombstone.
-    pub(super) rows: Vec<u8>,
+    pub(super) rows: Vec<Vec<u8>>,
+    /// The rows that were copied out of turn.
+    pub(super) early_rows: BTreeMap<Vec<u8>, Vec<u8>>,
+}
+
+impl SlotCopy {
+    pub(super) fn end_deletes(&mut self) {
+        self.stage = if self.has_rows { CopyStage::Rows(None) } else { CopyStage::Done };
+    }
+
+    /// Its part of the manifest, in pieces.
+    pub(super) fn state(&self) -> impl Iterator<Item = &Vec<u8>> {
+        [&self.head].into_iter().chain(&self.deletes).chain([&self.tail])
+    }
+
+    fn write_rows(&self, writer: &mut RunWriter<'_>) -> io::Result<()> {
+        let mut add =
+            |key: &[u8], value: &[u8]| writer.add(key, Some(value).filter(|it| !it.is_empty()));
+        let mut early = self.early_rows.iter().peekable();
+        for rows in &self.rows {
+            let mut reader = Reader::new(rows);
+            while let (Ok(key), Ok(value)) = (reader.byte_string(), reader.byte_string()) {
+                while let Some((key, value)) = early.next_if(|(other, _)| &other[..] < key) {
+                    add(key, value)?;
+                }
+                // A change that had no effect has left the entry for the steps to find, too.
+                early.next_if(|(other, _)| &other[..] == key);
+                add(key, value)?;
+            }
+        }
+        early.try_for_each(|(key, value)| add(key, value))
+    }
 }
 
 /// The state of the index at one moment.
@@ -103,7 +163,7 @@ pub(in crate::storage) struct Cut {
     pub(super) state: Option<Vec<u8>>,
     /// The records of all range contexts, with which the manifest ends.
     pub(super) range_contexts: Vec<u8>,
-    /// The slots that have yet to be copied.
+    /// The slots whose copies are not complete.
     pub(super) waiting: BTreeSet<Slot>,
     pub(super) slots: BTreeMap<Slot, SlotCopy>,
     /// The changes of names, from old to new.
@@ -115,7 +175,10 @@ pub(in crate::storage) struct Cut {
 impl Cut {
     /// About the size of its run and its manifest.
     pub(in crate::storage) fn bytes(&self) -> u64 {
-        let slots = self.slots.values().map(|slot| slot.state.len() + slot.rows.len());
+        let slots = self.slots.values().flat_map(|slot| {
+            let early = slot.early_rows.iter().flat_map(|(key, value)| [key, value]);
+            slot.state().chain(&slot.rows).chain(early).map(Vec::len)
+        });
         let names = self.names.iter().map(|chunk| chunk.byte_len());
         slots.chain(names).chain(self.state.as_ref().map(Vec::len)).sum::<usize>() as u64
     }
@@ -138,13 +201,7 @@ impl Cut {
                 row.extend_from_slice(name);
                 writer.add(&row, exists.then_some(&[]))?;
             }
-            for slot in self.slots.values() {
-                let mut reader = Reader::new(&slot.rows);
-                while let (Ok(key), Ok(value)) = (reader.byte_string(), reader.byte_string()) {
-                    writer.add(key, Some(value).filter(|it| !it.is_empty()))?;
-                }
-            }
-            Ok(())
+            self.slots.values().try_for_each(|slot| slot.write_rows(writer))
         });
         run.map(Some)
     }

@@ -96,6 +96,16 @@ impl IndexEntry {
         }))
     }
 
+    /// Stands for a row that has been removed, in a walk that must count such rows too.
+    pub(super) fn removed() -> Self {
+        IndexEntry::new(Entry::default(), 0, &[])
+    }
+
+    /// Whether this is [`IndexEntry::removed`]. No other entry is empty.
+    pub(super) fn is_removed(&self) -> bool {
+        matches!(self, IndexEntry::Full(full) if full.entry.is_empty())
+    }
+
     pub(in crate::storage) fn entry(&self) -> Entry<ValuePointer> {
         match self {
             IndexEntry::Single { dot, pointer, .. } => {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
-use ringdove_protocol::causality::{Actor, DotSet, Resolve, RetiredActors};
+use ringdove_protocol::causality::{Actor, Dot, DotSet, Resolve, RetiredActors};
 use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Slot, Token};
@@ -137,7 +137,7 @@ impl Cut {
         put_list(&mut document, runs.iter(), |out, run| run.encode(out));
         document.extend_from_slice(self.state.as_ref().expect("the cut was taken for a manifest"));
         put_list(&mut document, self.slots.values(), |out, slot| {
-            out.extend_from_slice(&slot.state)
+            slot.state().for_each(|piece| out.extend_from_slice(piece));
         });
         document.extend_from_slice(&self.range_contexts);
         let sealed = MetaFiles::seal(&document);
@@ -145,9 +145,18 @@ impl Cut {
     }
 }
 
+impl LoggedDelete {
+    /// Appends the delete's part of the manifest.
+    pub(super) fn encode(&self, dot: Dot, out: &mut Vec<u8>) {
+        put_dot(out, dot);
+        out.put_varint(self.recorded.into());
+        out.put_byte_string(&self.key.to_bytes());
+    }
+}
+
 impl SlotIndex {
-    /// Appends the slot's part of the manifest.
-    pub(super) fn encode(&self, slot: Slot, small_entries: u64, out: &mut Vec<u8>) {
+    /// Appends the slot's part of the manifest, up to the deletes of its delete log.
+    pub(super) fn encode_head(&self, slot: Slot, out: &mut Vec<u8>) {
         out.put_u16_le(slot.number());
         self.clock.encode(out);
         self.mark.encode(out);
@@ -155,11 +164,11 @@ impl SlotIndex {
         for count in [keys, bytes, version_bytes, entries, subkeys, irregular] {
             out.put_varint(count);
         }
-        put_list(out, self.deletes.iter(), |out, (dot, delete)| {
-            put_dot(out, *dot);
-            out.put_varint(delete.recorded.into());
-            out.put_byte_string(&delete.key.to_bytes());
-        });
+        out.put_varint(self.deletes.len() as u64);
+    }
+
+    /// Appends what follows those deletes.
+    pub(super) fn encode_tail(&self, small_entries: u64, out: &mut Vec<u8>) {
         let summaries = self.collections.iter().flat_map(|it| it.summaries.iter());
         let large = summaries.filter(|(_, it)| it.is_partial || it.entries() > small_entries);
         put_list(out, large, |out, ((_, key), summary)| {

@@ -7,7 +7,7 @@
 //! and `describe` prints
 //! the files.
 //!
-//! `slots` is the index of one shard, and `changes` applies records to it. Each slot has an
+//! `slots` is the index of one shard, `changes` applies records to it, and `dropping` empties slots. Each slot has an
 //! `ordered` table that maps `packed` keys to their `entry`. The members of counters and collections
 //! are in `collections`, each key with its `summary`, and `subkeys` applies their records.
 //!
@@ -22,6 +22,7 @@ pub(super) mod collections;
 pub(super) mod cut;
 pub(super) mod deadlines;
 pub(super) mod describe;
+mod dropping;
 pub(super) mod entry;
 pub(super) mod fingerprints;
 pub(super) mod hints;

@@ -66,14 +66,14 @@ impl Index {
     }
 
     /// Notes the names of all keys of a slot. Returns their number.
-    pub(super) fn note_names_of(&mut self, slot: Slot, exists: bool) -> usize {
+    fn note_names_of(&mut self, slot: Slot) -> usize {
         if !self.has_names() {
             return 0;
         }
         let plain = self.held(slot, None, false).map(|(_, key, _)| key.to_key());
         let typed = self.summaries(slot, slot.first_token()).map(|((_, key), _)| key);
         let keys = Vec::from_iter(plain.chain(typed));
-        keys.iter().for_each(|key| self.note_name(key.as_bytes(), exists));
+        keys.iter().for_each(|key| self.note_name(key.as_bytes(), true));
         keys.len()
     }
 
@@ -96,7 +96,7 @@ impl Index {
         while left > 0
             && let Some(slot) = self.names.unnamed.pop_first()
         {
-            left = left.saturating_sub(1 + self.note_names_of(slot, true));
+            left = left.saturating_sub(1 + self.note_names_of(slot));
         }
     }
 

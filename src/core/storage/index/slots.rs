@@ -16,6 +16,7 @@ use super::buckets::Buckets;
 use super::collections::{Collections, entry_memory, known_to, summary_memory, unknown_to};
 use super::cut::{Cut, Unsaved};
 use super::deadlines::Deadlines;
+use super::dropping::DroppedSlot;
 use super::entry::IndexEntry;
 use super::fingerprints::Fingerprints;
 use super::hints::PackedHint;
@@ -213,6 +214,9 @@ pub(in crate::storage) struct Index {
     /// The cut that is being saved.
     pub(super) cut: Option<Box<Cut>>,
     pub(super) hand: Hand,
+    /// The slots that are being dropped, and the number of their entries.
+    pub(super) dropped: BTreeMap<Slot, DroppedSlot>,
+    pub(in crate::storage) dropping_entries: u64,
 }
 
 static NO_CLOCK: DotSet = DotSet::EMPTY;
@@ -248,6 +252,8 @@ impl Index {
             unsaved: Unsaved::after(0),
             cut: None,
             hand: Hand::default(),
+            dropped: BTreeMap::new(),
+            dropping_entries: 0,
         }
     }
 
@@ -312,6 +318,9 @@ impl Index {
 
     /// A slot that is about to change.
     pub(super) fn slot_mut(&mut self, slot: Slot) -> &mut SlotIndex {
+        if self.is_dropping() {
+            self.finish_drop(slot);
+        }
         self.save_before_change(slot);
         let index = &mut self.slots[usize::from(slot.number())];
         index.get_or_insert_with(|| {

@@ -210,16 +210,16 @@ impl Stored {
     }
 
     /// The parts of the files that have the beginning of a span and are not in the page cache. Each
-    /// has about `most` bytes at most.
+    /// has about `most` bytes at most. With `all`, the page cache is not asked.
     pub(in crate::storage) fn cold_parts(
         &self,
         span: &Span,
         most: u64,
+        all: bool,
     ) -> Vec<(FileName, Range<u64>)> {
         let cold_part = |run: &Arc<Run>| {
             let part = run.span(&span.from, span.last, most)?;
-            // Pages are read and evicted in sequence, so the two ends stand for the rest.
-            let is_cached = run.is_cached(part.start) && run.is_cached(part.end - 1);
+            let is_cached = !all && run.is_cached(&part);
             (!is_cached).then(|| (run.file_name(), part))
         };
         self.relevant(span, |runs| runs.filter_map(cold_part).collect())

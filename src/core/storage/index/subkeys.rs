@@ -60,6 +60,7 @@ impl Index {
             self.latest_stamp = self.latest_stamp.max(version.stamp);
         }
         self.slot_mut(slot);
+        self.save_entry_before_change(slot, token, key);
         let Index { slots, space, fingerprints, void_subtotals, unsaved, .. } = self;
         let index = slots[usize::from(slot.number())].as_deref_mut().expect("it was made just now");
         if !dots.is_empty() {

@@ -4,12 +4,17 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
 use ringdove_protocol::causality::{Actor, Dot, DotSet, Entry, Value};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Slot, Token};
 use ringdove_protocol::rules::without;
+use ringdove_protocol::types::{DataType, Subkey};
 
-use crate::storage::{Body, Counters, Fault, IndexFiles, IndexOptions, MemoryDisk, Options, Store};
+use crate::storage::{
+    Body, Counters, Fault, IndexFiles, IndexOptions, MemoryDisk, Options, Store, VictimSegments,
+};
 
 const CACHE_BYTES: u64 = 40_000;
 const INDEX: IndexOptions =
@@ -88,7 +93,7 @@ impl Indexed {
 
     /// Does all background work. Returns whether every job of the index has succeeded.
     fn tend(&mut self) -> bool {
-        for _ in 0..1_000 {
+        for _ in 0..10_000 {
             self.settle();
             self.store.tend_index(Counters::default);
             if let Some(job) = self.store.index_job() {
@@ -399,9 +404,7 @@ fn every_rule_is_needed_by_its_test() {
 
 #[test]
 fn a_lookup_among_deleted_members_does_not_pass_them_all() {
-    use ringdove_protocol::types::{DataType, Subkey};
     let parent = key(0);
-    let member = |number: u32| Subkey::member(DataType::Set, &number.to_be_bytes()).key(&parent);
     let mut indexed = Indexed::new(INDEX);
     (0..10_000).for_each(|number| indexed.stage(member(number), true));
     indexed.tend();
@@ -424,4 +427,116 @@ fn a_lookup_among_deleted_members_does_not_pass_them_all() {
         assert!(indexed.store.subkeys_before(token, first, &end).all(|it| *it.0 != *first));
     });
     assert!(10 * for_one < for_all, "{for_one} of {for_all}");
+}
+
+/// A member of one large set, all of which are in one slot.
+fn member(number: u32) -> Key {
+    Subkey::member(DataType::Set, &number.to_be_bytes()).key(&key(0))
+}
+
+impl Indexed {
+    /// Deletes a key with a dot that stays in the delete log.
+    fn stage_logged_delete(&mut self, key: Key) {
+        self.counter += 1;
+        let dot = [Dot::new(Actor::new(1, 1), self.counter)];
+        self.store.stage_entry(Token::of(&key).slot(), &key, &dot, &dot, Entry::default());
+        self.model.remove(&key);
+    }
+
+    /// Takes one step of the index's work. Returns whether that has written a cut.
+    fn step(&mut self) -> bool {
+        self.settle();
+        self.store.tend_index(Counters::default);
+        let before = self.store.index_stats().flushes;
+        if let Some(job) = self.store.index_job() {
+            self.store.on_index_job(job.run());
+        }
+        self.store.index_stats().flushes > before
+    }
+
+    /// Checks that a start from the manifest gives what a replay of the whole log gives.
+    #[track_caller]
+    fn check_against_log(&mut self) {
+        self.settle();
+        let state = |store: &mut Store| {
+            while !store.sort_names() {}
+            let entries = Vec::from_iter(store.occupied().flat_map(|slot| store.walk(slot, None)));
+            let deletes = Vec::from_iter(store.occupied().flat_map(|slot| store.deletes(slot)));
+            let names = Vec::from_iter(store.names_from(&[]).filter(|(_, exists)| *exists));
+            (entries, deletes, names, store.entry_count(), store.log_bytes().1)
+        };
+        let mut resumed = open(&self.disk.copy(0), INDEX);
+        assert_eq!(resumed.index_stats().rebuilds, 0);
+        let mut replayed = open(&self.disk.copy(0), IndexOptions { is_rebuilt: true, ..INDEX });
+        assert!(state(&mut resumed) == state(&mut replayed));
+        assert_eq!(resumed.entry_count(), self.model.len() as u64);
+    }
+}
+
+#[test]
+fn a_cut_stops_within_a_slot_and_is_of_one_moment_whatever_changes_meanwhile() {
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let mut it = Indexed::new(INDEX);
+    (0..2_000).for_each(|number| it.stage(member(number), true));
+    (0..500).for_each(|number| it.stage_logged_delete(member(number)));
+    let slot = Token::of(&key(0)).slot();
+    for _ in 0..6 {
+        let mut steps = 0;
+        while !it.step() {
+            steps += 1;
+            for _ in 0..10 {
+                let member = member(rng.random_range(0..2_500));
+                match rng.random_range(0..20) {
+                    0..8 => it.stage(member, true),
+                    8..12 => it.stage(member, false),
+                    12..19 => it.stage_logged_delete(member),
+                    _ => {
+                        let oldest = it.store.deletes(slot).take(3).last().map(|(dot, _)| dot);
+                        it.store.stage_mark(slot, &oldest.map_or(DotSet::EMPTY, DotSet::up_to));
+                    }
+                }
+            }
+        }
+        assert!(steps > 10, "{steps} steps");
+        it.check_against_log();
+    }
+}
+
+#[test]
+fn a_large_slot_is_gone_at_once_and_is_dropped_in_steps() {
+    for (steps_before, is_written_again) in [(0, false), (3, false), (0, true), (3, true)] {
+        let mut it = with_runs();
+        (0..3_000).for_each(|number| it.stage(member(number), true));
+        it.tend();
+        (0..200).for_each(|number| it.stage_logged_delete(member(number)));
+        // A cut is under way after these.
+        (0..steps_before).for_each(|_| assert!(!it.step()));
+        let slot = Token::of(&key(0)).slot();
+        it.store.stage_slot_reset(slot);
+        it.model.retain(|key, _| Token::of(key).slot() != slot);
+        assert_eq!(it.store.walk(slot, None).count(), 0);
+        (0..20).for_each(|_| _ = it.step());
+        assert!(it.store.dropping_entries() >= 2_800);
+        if is_written_again {
+            it.stage(key(0), true);
+        }
+        it.check_against_log();
+        it.write(2_000..2_300, true);
+        assert_eq!(it.store.dropping_entries(), 0);
+        assert!(it.store.memory() <= CACHE_BYTES);
+        it.check();
+        it.check_against_log();
+    }
+}
+
+#[test]
+fn the_search_of_compaction_counts_the_removed_rows_that_it_passes() {
+    let mut it = Indexed::new(INDEX);
+    (0..3_000).for_each(|number| it.stage(member(number), true));
+    it.tend();
+    (1..3_000).for_each(|number| it.stage(member(number), false));
+    let slot = Token::of(&key(0)).slot();
+    let found = it.store.index.victim_keys(slot, None, &VictimSegments(Vec::new()), 100);
+    assert_eq!(found.looked, 100);
+    assert!(found.reached.is_some());
 }

@@ -21,7 +21,7 @@ const STORED_KEYS_PER_SEARCH: usize = 32;
 #[derive(Default)]
 pub(in crate::storage) struct VictimKeys {
     pub(in crate::storage) keys: Vec<(Position, Entry<ValuePointer>)>,
-    /// How many keys were examined.
+    /// How many keys and removed rows were examined.
     pub(in crate::storage) looked: usize,
     /// The last of them, unless the slot has ended.
     pub(in crate::storage) reached: Option<Position>,
@@ -42,7 +42,8 @@ impl Index {
         victims: &VictimSegments,
         most: usize,
     ) -> VictimKeys {
-        self.victims_among(slot, self.held(slot, after, true), victims, most)
+        let held = self.slot(slot).map(|it| self.held_or_removed_in(it, slot, after));
+        self.victims_among(slot, held.into_iter().flatten(), victims, most)
     }
 
     /// The same among the keys with one token.
@@ -68,7 +69,7 @@ impl Index {
         let mut found = VictimKeys::default();
         for (token, key, held) in entries {
             found.looked += 1;
-            if held.has_data_in(victims) {
+            if !held.is_removed() && held.has_data_in(victims) {
                 found.keys.push(((token, key.to_key()), held.entry()));
             }
             if found.looked == most || found.keys.len() == wanted {

@@ -54,7 +54,7 @@ impl HeldKey<'_> {
         }
     }
 
-    fn order(&self, other: &Key) -> Ordering {
+    pub(super) fn order(&self, other: &Key) -> Ordering {
         match self {
             HeldKey::Packed(key) => key.order(other.as_bytes()),
             HeldKey::Whole(key) => key.as_ref().cmp(other),
@@ -73,6 +73,8 @@ pub(super) struct StoredEntries<'a> {
     /// What has not been read yet; `None` at the end.
     span: Option<Span>,
     with_subkeys: bool,
+    /// Whether a removed row is given as [`IndexEntry::removed`], so that the caller can bound its work.
+    with_removed: bool,
     /// The entries end before this key.
     until: Option<Key>,
     /// Whether the span has a row beyond `until`.
@@ -93,7 +95,9 @@ impl StoredEntries<'_> {
         let has_ended = self.stored.scan(&mut span, may_wait, &mut |row, value| {
             let (token, key) = (token_of(row), &row[TOKEN_BYTES..]);
             is_at_end = self.end.as_ref().is_some_and(|end| key >= end.as_bytes());
-            let Some(value) = value.filter(|_| !is_at_end) else { return Ok(break_if(is_at_end)) };
+            if is_at_end || value.is_none() && !self.with_removed {
+                return Ok(break_if(is_at_end));
+            }
             if self.until.as_ref().is_some_and(|until| key >= until.as_bytes()) {
                 self.has_more = true;
                 return Ok(ControlFlow::Break(()));
@@ -105,8 +109,10 @@ impl StoredEntries<'_> {
             let key = Subkey::stored_key(Bytes::copy_from_slice(key));
             let at = (token, key.map_err(|_| Malformed("an invalid key"))?);
             let removal = self.slot.removed.get(&at).filter(|_| holds(Rule::RemovalHidesRow));
-            if !removal.is_some_and(|stamp| self.index.unsaved.has(*stamp)) {
-                self.read.push_back((at, rows::decode(value, &self.index.retired)?));
+            match value.filter(|_| !removal.is_some_and(|stamp| self.index.unsaved.has(*stamp))) {
+                Some(value) => self.read.push_back((at, rows::decode(value, &self.index.retired)?)),
+                None if self.with_removed => self.read.push_back((at, IndexEntry::removed())),
+                None => {}
             }
             Ok(break_if(self.read.len() >= self.batch))
         })?;
@@ -218,6 +224,11 @@ impl Span {
 }
 
 impl SlotIndex {
+    /// Whether a walk must read the runs.
+    fn has_stored_entries(&self) -> bool {
+        !self.is_whole && self.counts.entries > 0
+    }
+
     /// The cached summary of the key that a stored key belongs to.
     pub(super) fn summary_of(&self, token: Token, key: &[u8]) -> Option<&Collection> {
         self.collections.as_ref()?.summary(token, key::parts(key)).map(|(_, it)| it)
@@ -285,6 +296,7 @@ impl Index {
             slot,
             span,
             with_subkeys,
+            with_removed: false,
             until: None,
             has_more: false,
             end: None,
@@ -335,6 +347,11 @@ impl Index {
         if !self.must_ask_runs(slot, token, key) {
             return None;
         }
+        // A key that has just been deleted is looked up again, and its rows may be cold.
+        let removal = slot.removed.get(&(token, Key::unchecked(Bytes::copy_from_slice(key))));
+        if removal.is_some_and(|stamp| self.unsaved.has(*stamp)) && holds(Rule::RemovalHidesRow) {
+            return None;
+        }
         let entries = self.stored_entries(slot, Span::of_token(token, key), true);
         let end = Key::unchecked([key, &[0]].concat().into());
         let first = StoredEntries { batch: 1, ..entries }.before(Some(end)).next();
@@ -355,11 +372,27 @@ impl Index {
         with_subkeys: bool,
     ) -> impl Iterator<Item = Held<'a>> + use<'a> {
         let of_slot = self.slot(slot).map(|index| {
-            let span = (!index.is_whole).then(|| Span::of_slot(slot, after));
+            let span = index.has_stored_entries().then(|| Span::of_slot(slot, after));
             let stored = span.map(|span| self.stored_entries(index, span, with_subkeys));
             merged(index.cached(after, with_subkeys), stored)
         });
         of_slot.into_iter().flatten()
+    }
+
+    /// Like [`Index::held`] with subkeys, but each removed row is there as [`IndexEntry::removed`]. After
+    /// many deletes, the search for the next entry would otherwise have no bound.
+    pub(super) fn held_or_removed_in<'a>(
+        &'a self,
+        index: &'a SlotIndex,
+        slot: Slot,
+        after: Option<&Position>,
+    ) -> impl Iterator<Item = Held<'a>> + use<'a> {
+        let span = index.has_stored_entries().then(|| Span::of_slot(slot, after));
+        merged(index.cached(after, true), span.map(|span| self.stored_or_removed(index, span)))
+    }
+
+    fn stored_or_removed<'a>(&'a self, slot: &'a SlotIndex, span: Span) -> StoredEntries<'a> {
+        StoredEntries { with_removed: true, ..self.stored_entries(slot, span, true) }
     }
 
     /// The subkeys of one key with their entries, in order, from a subkey or a position on. Those
@@ -478,7 +511,7 @@ impl Index {
         self.slot(slot).map_or(0, |it| it.counts.entries)
     }
 
-    /// The entries with one token, after a position that has it, in order.
+    /// Like [`Index::held_or_removed_in`], for one token, after a position that has it.
     pub(super) fn held_with<'a>(
         &'a self,
         slot: Slot,
@@ -487,8 +520,8 @@ impl Index {
     ) -> impl Iterator<Item = Held<'a>> + use<'a> {
         let of_token = self.slot(slot).map(|slot| {
             let from = after.map_or_else(Vec::new, |(_, key)| [key.as_bytes(), &[0]].concat());
-            let stored = (!slot.is_whole)
-                .then(|| self.stored_entries(slot, Span::of_token(token, &from), true));
+            let span = slot.has_stored_entries().then(|| Span::of_token(token, &from));
+            let stored = span.map(|span| self.stored_or_removed(slot, span));
             merged(slot.cached(Some(after.unwrap_or(&(token, Key::FIRST))), true), stored)
         });
         of_token.into_iter().flatten().take_while(move |(other, ..)| *other == token)

@@ -22,6 +22,8 @@ use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::rules::{Rule, holds};
 
+/// The most bytes that are read in order to see whether they are cached.
+const CHECKED_BYTES_MAX: usize = 12 << 10;
 use super::filter::Filter;
 use super::{damaged, small_varint, token_of};
 use crate::storage::FileName;
@@ -266,9 +268,16 @@ impl Run {
         Some(first.start..later.map_or(first.end, |range| range.end))
     }
 
-    /// Whether the byte at an offset is in the page cache.
-    pub(in crate::storage) fn is_cached(&self, offset: u64) -> bool {
-        self.file.fill_at_once(offset, &mut [0])
+    /// Whether these bytes are in the page cache. Of a long range, the two ends stand for the rest.
+    pub(in crate::storage) fn is_cached(&self, part: &Range<u64>) -> bool {
+        let mut buffer = [0; CHECKED_BYTES_MAX];
+        match buffer.get_mut(..(part.end - part.start) as usize) {
+            Some(whole) => self.file.fill_at_once(part.start, whole),
+            None => {
+                self.file.fill_at_once(part.start, &mut buffer)
+                    && self.file.fill_at_once(part.end - 1, &mut [0])
+            }
+        }
     }
 
     /// Reads and checks a block. Returns `None` if that needs the disk and `may_wait` is false.

@@ -102,7 +102,7 @@ impl Store {
             // The header records the last synced batch, which lets recovery tell damage from a torn
             // write.
             let link = staged.seal(self.synced, self.link);
-            match self.disk.write(&file.name, u64::from(staged.offset), &staged.bytes) {
+            match self.disk.append(&file.name, u64::from(staged.offset), &staged.bytes) {
                 Ok(()) => self.link = link,
                 Err(error) if lacks_room(&error) => {
                     // The whole batch is written again later, and until then the log ends before

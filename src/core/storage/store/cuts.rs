@@ -18,6 +18,7 @@ use ringdove_protocol::rules::{Rule, holds};
 use super::Store;
 use super::compact::Compaction;
 use super::index_jobs::{Flush, IndexJob, IndexJobResult, Surroundings, Work};
+use super::read_ahead::Scan;
 use crate::storage::index::manifest::LogPlace;
 use crate::storage::recovery::index_files::without_runs;
 use crate::storage::recovery::rebuild::rebuild;
@@ -32,9 +33,14 @@ const STOP_REPLAY_BYTES: u64 = 1 << 20;
 /// Writes have to wait when the changes that no run has take twice the cache's size, but at least
 /// this many bytes, unless [`Store::limit_unsaved_memory`] allows less.
 const BACKLOG_BYTES_MIN: u64 = 32 << 20;
-/// How many entries one step copies at most, and how many it looks at in order to evict some.
+/// How many entries one step looks at in order to copy the changed ones, and in order to evict some.
 const COPIED_PER_STEP: usize = 8_192;
 const VISITED_PER_STEP: usize = 32_768;
+/// With a tiny cache the steps of a cut are shorter, so that tests meet one that is under way.
+const CACHE_BYTES_PER_COPIED: u64 = 256;
+const COPIED_PER_STEP_MIN: u64 = 16;
+/// Dropping an entry of a slot that was reset takes as long as looking at this many.
+const COPIED_PER_DROPPED: usize = 4;
 
 /// How far the current cut has got.
 #[derive(Debug, Default)]
@@ -203,6 +209,7 @@ impl Store {
     fn can_begin_cut(&self) -> bool {
         matches!(self.cuts.stage, Stage::Idle)
             && !self.index.lacks_names()
+            && !self.index.is_dropping()
             && !self.unwritten()
             && !self.needs_tail_repair()
             && self.poisoned.is_none()
@@ -215,6 +222,7 @@ impl Store {
         self.has_index_on_disk()
             && (matches!(self.cuts.stage, Stage::Copying(_))
                 || self.index.lacks_names()
+                || self.index.is_dropping() && !self.awaits_reads(Scan::Drops)
                 || self.index.must_evict()
                 || self.index.has_outdated_removals()
                 || self.can_begin_cut() && self.is_cut_due())
@@ -227,8 +235,14 @@ impl Store {
         if self.can_begin_cut() && self.is_cut_due() {
             self.begin_cut(counters());
         }
-        self.continue_cut(COPIED_PER_STEP);
-        self.index.drop_outdated_removals(COPIED_PER_STEP);
+        let by_cache =
+            (self.index.options.memory / CACHE_BYTES_PER_COPIED).max(COPIED_PER_STEP_MIN);
+        let step = by_cache.min(COPIED_PER_STEP as u64) as usize;
+        self.continue_cut(step);
+        if !self.index.rows_to_drop().is_some_and(|span| self.defers_span(Scan::Drops, &span)) {
+            self.index.continue_drops(step / COPIED_PER_DROPPED);
+        }
+        self.index.drop_outdated_removals(step);
         self.index.evict(VISITED_PER_STEP);
     }
 
@@ -363,6 +377,9 @@ impl Store {
     pub fn save_index(&mut self, counters: impl FnOnce() -> Counters) -> Result<(), StoreError> {
         self.index.continue_naming(usize::MAX);
         self.finish_cut()?;
+        while self.index.is_dropping() {
+            self.index.continue_drops(usize::MAX);
+        }
         let is_worth_it = self.bytes_since_cut() >= STOP_REPLAY_BYTES || self.is_cut_due();
         if self.has_index_on_disk() && self.can_begin_cut() && is_worth_it {
             self.begin_cut(counters());

@@ -4,6 +4,7 @@
 //!
 //! Not here: the requests that wait (`shard`).
 
+use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
 
 use ringdove_protocol::key::Key;
@@ -12,15 +13,25 @@ use ringdove_protocol::types::Subkey;
 
 use super::Store;
 use crate::storage::index::stored::Span;
-use crate::storage::{DiskRead, FileName, Position, ReadTicket};
+use crate::storage::{DiskRead, FileName, Position, READS_PER_STEP, ReadTicket};
 
-/// How many bytes of each run are read ahead for one key, and for one step of a scan.
+/// How many bytes of each run are read ahead for one key, for one cell, and for a page of anti-entropy.
 const KEY_BYTES: u64 = 128 << 10;
 const CELL_BYTES: u64 = 8 << 10;
 const SCAN_BYTES: u64 = 256 << 10;
 /// The same for a page of keys in token order, and for each name of a sorted page.
 const LIST_BYTES: u64 = 2 << 20;
 const NAME_BYTES: u64 = 64;
+/// A generous size of the row of a subkey.
+const ROW_BYTES: u64 = 128;
+
+/// A part of a run that is not in the page cache.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ColdRows {
+    file: FileName,
+    offset: u64,
+    len: u32,
+}
 
 impl Store {
     /// Brings the entries of a request's key into the cache, unless that needs the disk. Returns
@@ -58,9 +69,41 @@ impl Store {
         self.warm(&Span::of_token(token, first.as_bytes()), KEY_BYTES)
     }
 
-    /// Begins to read the rows at a subkey of a large key, unless they are in the page cache.
-    pub fn warm_subkey(&mut self, token: Token, subkey: &[u8]) -> Vec<ReadTicket> {
-        self.warm(&Span::of_token(token, subkey), CELL_BYTES)
+    /// Begins to read the rows at these subkeys of a large key, unless they are in the page cache.
+    pub fn warm_subkeys(
+        &mut self,
+        token: Token,
+        subkeys: impl Iterator<Item = Key>,
+    ) -> Vec<ReadTicket> {
+        self.warm_cells(subkeys.map(|it| Span::of_token(token, it.as_bytes())), false)
+    }
+
+    /// Begins to read the first rows of each span, unless they are in the page cache.
+    pub(super) fn warm_cells(
+        &mut self,
+        spans: impl Iterator<Item = Span>,
+        is_background: bool,
+    ) -> Vec<ReadTicket> {
+        let mut begun = BTreeSet::new();
+        let mut tickets = Vec::new();
+        for span in spans {
+            // Asking the page cache begins a read too. After so many misses the rest is taken for cold.
+            let is_cold = tickets.len() >= READS_PER_STEP;
+            for rows in self.rows_of(&span, CELL_BYTES, is_cold) {
+                if begun.insert(rows.clone()) {
+                    tickets.extend(match is_cold || is_background {
+                        true => self.warm_rows_in_background(&rows),
+                        false => self.warm_rows(&rows),
+                    });
+                }
+            }
+        }
+        tickets
+    }
+
+    /// Whether a walk from a token on would have to wait for its first rows.
+    pub fn has_cold_rows_from(&self, token: Token) -> bool {
+        !self.cold_rows(&Span::of_tokens(token..=Token(u64::MAX)), KEY_BYTES).is_empty()
     }
 
     /// Begins to read the next rows of a slot, unless they are in the page cache.
@@ -79,12 +122,6 @@ impl Store {
         }
     }
 
-    /// Begins to read the first rows of a token, unless they are in memory. Returns whether it has.
-    pub(super) fn warm_token(&mut self, token: Token) -> bool {
-        self.index.has_evicted(token.slot())
-            && !self.warm(&Span::of_token(token, &[]), CELL_BYTES).is_empty()
-    }
-
     /// Begins to read the first rows of a range of tokens, unless they are in the page cache.
     pub fn warm_tokens(&mut self, tokens: RangeInclusive<Token>) -> Vec<ReadTicket> {
         self.warm(&Span::of_tokens(tokens), LIST_BYTES)
@@ -100,29 +137,43 @@ impl Store {
         self.index.has_evicted(slot).then(|| self.index.counts_of(slot).entries)
     }
 
-    /// Whether a background scan should put off its next step, because the rows for it are being
-    /// read. The answer is never yes twice in a row, since some file systems cannot tell.
-    pub fn defers_scan(&mut self, slot: Slot, after: Option<&Position>) -> bool {
-        if std::mem::take(&mut self.has_scan_waited) || !self.index.has_evicted(slot) {
-            return false;
+    /// The rows of a large key that are not in the page cache: those of about this many subkeys, from a
+    /// subkey or a position on.
+    pub fn cold_subkeys(&self, token: Token, from: &[u8], subkeys: usize) -> Vec<ColdRows> {
+        self.cold_rows(&Span::of_token(token, from), CELL_BYTES + subkeys as u64 * ROW_BYTES)
+    }
+
+    pub(super) fn cold_rows(&self, span: &Span, most: u64) -> Vec<ColdRows> {
+        self.rows_of(span, most, false)
+    }
+
+    /// The rows at the beginning of a span: the cold ones, or with `all` the cached ones too.
+    fn rows_of(&self, span: &Span, most: u64, all: bool) -> Vec<ColdRows> {
+        let parts = self.index.stored.iter().flat_map(|it| it.cold_parts(span, most, all));
+        let rows = |(file, part): (FileName, Range<u64>)| ColdRows {
+            file,
+            offset: part.start,
+            len: (part.end - part.start) as u32,
+        };
+        parts.map(rows).collect()
+    }
+
+    /// Begins to read rows into the page cache. An error is left to the read that follows.
+    pub fn warm_rows(&mut self, rows: &ColdRows) -> Option<ReadTicket> {
+        match self.disk.read(&rows.file, rows.offset, rows.len) {
+            Ok(DiskRead::Later(ticket)) => Some(ticket),
+            Ok(DiskRead::Now(_)) | Err(_) => None,
         }
-        // The scan goes on with the following slots, so their rows are read too.
-        let span = Span::of_slot(slot, after).onwards();
-        self.has_scan_waited = !self.warm(&span, SCAN_BYTES).is_empty();
-        self.has_scan_waited
+    }
+
+    pub(super) fn warm_rows_in_background(&mut self, rows: &ColdRows) -> Option<ReadTicket> {
+        match self.disk.read_in_background(&rows.file, rows.offset, rows.len) {
+            Ok(DiskRead::Later(ticket)) => Some(ticket),
+            Ok(DiskRead::Now(_)) | Err(_) => None,
+        }
     }
 
     fn warm(&mut self, span: &Span, most: u64) -> Vec<ReadTicket> {
-        let parts = self.index.stored.as_ref().map(|it| it.cold_parts(span, most));
-        // An error is left to the read that follows.
-        let read = |(name, part): (FileName, Range<u64>)| match self.disk.read(
-            &name,
-            part.start,
-            (part.end - part.start) as u32,
-        ) {
-            Ok(DiskRead::Later(ticket)) => Some(ticket),
-            Ok(DiskRead::Now(_)) | Err(_) => None,
-        };
-        parts.into_iter().flatten().filter_map(read).collect()
+        self.cold_rows(span, most).iter().filter_map(|rows| self.warm_rows(rows)).collect()
     }
 }

@@ -23,10 +23,11 @@ mod file_jobs;
 pub(super) mod index_jobs;
 pub(super) mod jobs;
 pub(super) mod listed;
-mod loading;
+pub(super) mod loading;
 mod memory;
 mod moved;
 mod read;
+pub(super) mod read_ahead;
 mod repair_value;
 mod stage;
 
@@ -38,6 +39,7 @@ use ringdove_protocol::ring::Slot;
 use self::compact::{Compaction, PassStart, Unreadable};
 use self::cuts::Cuts;
 use self::moved::MovedRanges;
+use self::read_ahead::ReadAhead;
 use crate::storage::error::StoreError;
 use crate::storage::index::slots::Index;
 use crate::storage::log::segment::Segments;
@@ -138,8 +140,7 @@ pub struct Store {
     pending_repair: Option<TailRepair>,
     blocking_reads: u64,
     cuts: Cuts,
-    /// Whether the last step of a scan was put off until the disk had read for it.
-    has_scan_waited: bool,
+    read_ahead: ReadAhead,
 }
 
 impl Store {
@@ -199,7 +200,7 @@ impl Store {
             pending_repair: recovered.pending_repair,
             blocking_reads: 0,
             cuts,
-            has_scan_waited: false,
+            read_ahead: ReadAhead::default(),
         };
         Ok((store, Opened { batches: last.0, torn_bytes, took: Duration::ZERO }))
     }

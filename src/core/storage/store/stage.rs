@@ -138,7 +138,16 @@ impl Store {
     /// Drops all state of a slot: its clock, entries, delete log and low-water mark.
     pub fn stage_slot_reset(&mut self, slot: Slot) {
         self.staging.add(&self.segments, |writer| writer.slot_reset(slot));
-        self.index.reset_slot(slot);
+        // Only an index on the disk is tended between requests.
+        match self.has_index_on_disk() {
+            true => self.index.begin_drop(slot),
+            false => self.index.reset_slot(slot),
+        }
+    }
+
+    /// How many entries the slots have that were reset, and whose memory and space are not freed yet.
+    pub fn dropping_entries(&self) -> u64 {
+        self.index.dropping_entries
     }
 
     /// Stores a delta for hinted handoff to an unreachable replica.

@@ -59,9 +59,14 @@ impl Cluster {
                 self.queue.schedule(at, SimEvent::Tick { node, start, shard });
             }
         }
-        if self.mix.disks.later > 0.0 {
+        let has_cold_pages = self.mix.index.is_some_and(|it| it.has_cold_pages);
+        if self.mix.disks.later > 0.0 || has_cold_pages {
             let (low, high) = self.mix.disks.read;
-            for (ticket, result) in self.nodes[node].disks[shard].take_due_reads() {
+            let due = self.nodes[node].disks[shard].take_due_reads();
+            if has_cold_pages {
+                self.evict_pages(node, shard, due.len());
+            }
+            for (ticket, result) in due {
                 self.counts.later_reads += 1;
                 let wait = self.disk_rng.micros(low, high) * slowdown;
                 let read = SimEvent::Read { node, start, shard, ticket, result };

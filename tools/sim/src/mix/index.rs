@@ -21,6 +21,8 @@ pub(crate) struct IndexMix {
     pub(crate) fault_every: Option<Duration>,
     /// The least and greatest duration of a job, in microseconds.
     pub(crate) job: (u64, u64),
+    /// Whether the disks have a page cache that keeps losing pages.
+    pub(crate) has_cold_pages: bool,
 }
 
 impl Mix {
@@ -49,7 +51,18 @@ impl Mix {
             has_damage,
             fault_every: Some(rng.micros(100_000, 1_000_000)).filter(|_| has_faults),
             job: rng.pick(&[(100, 1_000), (1_000, 20_000), (10_000, 500_000)]),
+            has_cold_pages: !has_damage && rng.chance(0.5),
         });
+    }
+
+    /// Whether a shard that waits for a read fails the history. The shard's README lists the work that
+    /// may still do so.
+    pub(crate) fn forbids_blocking_reads(&self) -> bool {
+        let is_plain = self.commands.is_none()
+            && self.bank.is_none()
+            && self.watches.is_none()
+            && self.workload.renewals == 0.0;
+        is_plain && self.index.is_some_and(|it| it.has_cold_pages)
     }
 
     /// Whether nodes are killed in this run.

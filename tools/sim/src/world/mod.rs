@@ -296,6 +296,7 @@ impl World {
             SimEvent::Read { node, shard, ticket, result, .. } => {
                 self.step(node, shard, Event::Read(ticket, result));
                 self.step_released(node, shard);
+                self.cluster.on_read_handled(node, shard);
             }
             SimEvent::Segment { node, shard, job, .. } => self.segment_made(node, shard, job),
             SimEvent::Index { node, shard, job, .. } => self.index_job_done(node, shard, *job),
@@ -361,7 +362,11 @@ impl World {
         };
         let Some(process) = &mut self.cluster.nodes[node].process else { return };
         let mut effects = std::mem::take(&mut self.effects);
-        process.shards[shard].shard.step(now, event, &mut effects);
+        let stepped = &mut process.shards[shard].shard;
+        let blocking_before = stepped.store().blocking_reads();
+        let is_view = matches!(event, Event::View(_));
+        stepped.step(now, event, &mut effects);
+        let blocking_reads = stepped.store().blocking_reads() - blocking_before;
         if self.cluster.mix.workload.renewals > 0.0 {
             let stepped = (&process.shards[shard].shard, &effects[..]);
             let found = self.cluster.observer.renewals.after_step(
@@ -370,6 +375,10 @@ impl World {
                 self.cluster.now,
             );
             self.cluster.violations.extend(found.map(|what| Violation::new("renewals grow", what)));
+        }
+        // A new ring may have the shard search or rebuild a copy that came back with a backup.
+        if !is_view {
+            self.cluster.check_blocking_reads(node, shard, blocking_reads);
         }
         let doing = snapshot.as_ref().map(|(op, _)| *op);
         let (history, observer) = (&mut self.cluster.history, &mut self.cluster.observer);

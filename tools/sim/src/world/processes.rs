@@ -151,13 +151,16 @@ impl World {
     pub(crate) fn flush(&mut self, node: usize, shard: usize) {
         let Some(process) = &mut self.cluster.nodes[node].process else { return };
         let running = &mut process.shards[shard];
+        let blocking_before = running.shard.store().blocking_reads();
         let flushed = running.shard.flush();
+        let blocking_reads = running.shard.store().blocking_reads() - blocking_before;
         // An append that found no space is retried only after a while.
         running.flush_due = running.shard.store().append_blocked().is_some();
         if running.flush_due {
             let start = process.start;
             self.cluster.schedule_in(SEGMENT_RETRY, SimEvent::Flush { node, start, shard });
         }
+        self.cluster.check_blocking_reads(node, shard, blocking_reads);
         self.cluster.schedule_segment_job(node, shard, SEGMENT_TAKES);
         self.cluster.schedule_index_jobs(node, shard, Duration::ZERO);
         self.take_flushed(node, shard, flushed);

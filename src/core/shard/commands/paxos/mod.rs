@@ -49,6 +49,7 @@ use super::group::{Group, Job, Stage};
 use super::survey::GROUP_MAX;
 use crate::shard::commands::Coordinator;
 use crate::shard::in_flight::continuations::Ready;
+use crate::shard::in_flight::gate::Held;
 use crate::shard::in_flight::typed::{Terms, TypedRequest};
 
 /// How many groups at the end of a queue are searched for one that a request can join.
@@ -98,7 +99,15 @@ impl Coordinator<'_> {
             return;
         };
         match self.state.groups.take(id) {
-            Some(group) if group.stage == Stage::Queued => self.begin_turn(id, group),
+            Some(mut group) if group.stage == Stage::Queued => {
+                // It waits only once, because some file systems cannot tell what is cached.
+                let has_waited = std::mem::take(&mut group.awaits_disk);
+                let token = if has_waited { None } else { self.core.gate_of_marks(slot) };
+                let Some(token) = token else { return self.begin_turn(id, group) };
+                group.awaits_disk = true;
+                self.core.gate.hold(token, Held::Turn(slot));
+                self.state.groups.restore(id, group);
+            }
             Some(group) => self.state.groups.restore(id, group),
             None => {}
         }

@@ -32,6 +32,7 @@ use ringdove_protocol::ring::{Slot, Token};
 use ringdove_protocol::rules::{Rule, holds};
 
 use self::search::{Found, VictimSearch};
+use super::read_ahead::Scan;
 use crate::storage::files::names::{file_name, key_file};
 use crate::storage::log::checkpoint::{Checkpoint, Counters};
 use crate::storage::log::record::RecordWriter;
@@ -110,15 +111,18 @@ impl Store {
             && !self.needs_tail_repair();
         writes
             && match &self.compaction {
-                Compaction::Idle => self.needs_compaction(),
-                Compaction::Moving(..) => true,
+                // The garbage of a dropped slot shows only when it has been counted.
+                Compaction::Idle => self.needs_compaction() && !self.index.is_dropping(),
+                Compaction::Moving(..) => {
+                    !self.awaits_reads(Scan::Compaction) && !self.awaits_reads(Scan::Moves)
+                }
                 Compaction::Reading(..) | Compaction::Moved { .. } => false,
             }
     }
 
     /// Whether a pass is running or should start.
     pub fn is_compacting(&self) -> bool {
-        !self.begins_pass() || self.needs_compaction()
+        !self.begins_pass() || self.needs_compaction() || self.index.is_dropping()
     }
 
     /// Whether no pass is running, so that the next step would start one.
@@ -235,7 +239,8 @@ impl Store {
             // data.
             Compaction::Moved { victims, checkpoint, released: true }
                 if (checkpoint.made_after <= self.synced() || !holds(Rule::RemoveDurably))
-                    && !self.must_cut_before(victims) =>
+                    && !self.must_cut_before(victims)
+                    && !self.index.is_dropping() =>
             {
                 let gone =
                     victims.0.iter().flat_map(|one| [key_file(*one), file_name(*one)]).collect();
@@ -281,7 +286,8 @@ impl Store {
         self.moved.removed(&victims);
         self.note_removed(&victims);
         self.segments.remove(checkpoint.removed);
-        if self.index.space().garbage() <= self.reclaiming_allowance() {
+        if self.index.space().garbage() <= self.reclaiming_allowance() && !self.index.is_dropping()
+        {
             self.reclaims_up_to = None;
         }
     }

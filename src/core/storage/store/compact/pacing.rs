@@ -46,6 +46,8 @@ const BYTES_PER_SUBKEY: u64 = 32;
 pub(super) struct Budget {
     bytes: u64,
     subkeys: u64,
+    /// How many more rows are known to be in the page cache.
+    pub(super) checked_rows: usize,
 }
 
 impl Budget {
@@ -135,6 +137,6 @@ impl Store {
         // short or most of the log is garbage.
         let is_urgent = self.lacks_space() || is_too_long;
         let bytes = if is_urgent { work } else { work.min(step + new * WORK_PER_BYTE) };
-        Budget { bytes, subkeys: SUBKEYS_PER_STEP + new / BYTES_PER_SUBKEY }
+        Budget { bytes, subkeys: SUBKEYS_PER_STEP + new / BYTES_PER_SUBKEY, checked_rows: 0 }
     }
 }

@@ -15,10 +15,9 @@ use super::pacing::Budget;
 use super::search::Tombstone;
 use super::{CompactionProgress, Cursor, UnmovableValue};
 use crate::storage::files::disk::is_bad_sector;
-use crate::storage::files::names::file_name;
 use crate::storage::index::victims::VictimKeys;
 use crate::storage::log::record;
-use crate::storage::{Body, HintHead, HintId, Position, Store, ValuePointer, VictimSegments};
+use crate::storage::{Body, HintHead, HintId, Position, Scan, Store, ValuePointer, VictimSegments};
 
 /// The cost of examining a key, in bytes of a step's budget.
 const LOOKUP_COST: u64 = 64;
@@ -28,6 +27,8 @@ const REWRITE_COST: u64 = 256;
 const MAX_KEYS_PER_SCAN: usize = 1024;
 /// The same for the deletes of a slot's delete log, all of which may have to be moved.
 const MAX_DELETES_PER_SCAN: usize = 64;
+/// A check that the next rows are in the page cache holds for this many of them.
+const ROWS_PER_CHECK: usize = 2_048;
 /// The rows of this many tokens are read ahead together.
 const TOKENS_READ_AHEAD: usize = 32;
 
@@ -62,17 +63,12 @@ impl Store {
         victims: &VictimSegments,
         cursor: &mut Cursor,
     ) -> Result<CompactionProgress, Box<UnmovableValue>> {
-        if let Cursor::Keys(slot, after) = cursor
-            && let Some(next) = { self.index.touched_from(*slot).next() }
-            && self.defers_scan(next, after.as_ref())
-        {
-            return Ok(CompactionProgress::More);
-        }
         let mut budget = self.step_budget();
         while !budget.is_used_up() {
             match self.move_next(victims, cursor, &mut budget) {
                 Ok(true) => {}
                 Ok(false) => return Ok(CompactionProgress::Emptied),
+                Err(Stop::Cold) => break,
                 Err(Stop::NoRoom) => return Ok(CompactionProgress::NoRoom),
                 Err(Stop::Unreadable(which)) => return Err(which),
             }
@@ -109,12 +105,13 @@ impl Store {
                     return Ok(true);
                 };
                 if *warmed == 0 {
+                    let next = tokens.iter().take(TOKENS_READ_AHEAD).map(|it| it.1);
+                    Stop::cold_if(self.defers_lookups(Scan::Compaction, next))?;
                     *warmed = TOKENS_READ_AHEAD;
-                    if tokens.iter().take(*warmed).filter(|it| self.warm_token(it.1)).count() > 0 {
-                        // Requests are served while other threads read the rows.
-                        budget.spend(u64::MAX);
-                        return Ok(true);
-                    }
+                }
+                // A large collection has more rows than are read ahead for a token.
+                if after.is_some() {
+                    self.await_rows(slot, after.as_ref(), budget)?;
                 }
                 let found = self.index.victim_keys_of(
                     slot,
@@ -137,6 +134,7 @@ impl Store {
                 if touched != *slot {
                     (*slot, *after) = (touched, None);
                 }
+                self.await_rows(touched, after.as_ref(), budget)?;
                 // Clients write only to the active segment, so keys behind the cursor cannot get
                 // new data in a victim.
                 let found =
@@ -177,6 +175,21 @@ impl Store {
         Ok(true)
     }
 
+    /// Stops the step unless the rows from a position on are in the page cache. That is checked when a step
+    /// first needs rows, and again whenever it may have come to the end of those.
+    fn await_rows(
+        &mut self,
+        slot: Slot,
+        after: Option<&Position>,
+        budget: &mut Budget,
+    ) -> Result<(), Stop> {
+        if budget.checked_rows == 0 && self.index.has_evicted(slot) {
+            Stop::cold_if(self.defers_scan(Scan::Compaction, slot, after))?;
+            budget.checked_rows = ROWS_PER_CHECK;
+        }
+        Ok(())
+    }
+
     /// Moves the keys of one search, and advances `after`. Returns whether no further search is needed.
     fn move_keys(
         &mut self,
@@ -187,6 +200,7 @@ impl Store {
         budget: &mut Budget,
     ) -> Result<bool, Stop> {
         budget.spend(LOOKUP_COST * (1 + found.looked as u64));
+        budget.checked_rows = budget.checked_rows.saturating_sub(1 + found.looked);
         for (at, entry) in found.keys {
             let bytes = self.move_entry(slot, &at.1, entry, &[], victims)?;
             budget.spend_on(&at.1, bytes);
@@ -209,6 +223,7 @@ impl Store {
     ) -> Result<(), Stop> {
         match tombstone {
             Tombstone::Key(slot, key) => {
+                Stop::cold_if(self.defers_keys(Scan::Compaction, [key].into_iter()))?;
                 // Write the key's current entry and not the old record, which would undo later
                 // writes.
                 let entry = self.stored_entry(*slot, key).unwrap_or_default();
@@ -303,6 +318,7 @@ impl Store {
         let (found, last) = self.index.victim_deletes(slot, after, victims, MAX_DELETES_PER_SCAN);
         // Anti-entropy needs these deletes for replicas that have not seen them, so they must
         // survive a restart.
+        Stop::cold_if(self.defers_keys(Scan::Compaction, found.keys()))?;
         for (key, dots) in found {
             let entry = self.stored_entry(slot, &key).unwrap_or_default();
             budget.spend_on(&key, self.move_entry(slot, &key, entry, &dots, victims)?);
@@ -339,9 +355,7 @@ impl Store {
         pointer: ValuePointer,
         hint: Option<HintId>,
     ) -> Result<Vec<u8>, Stop> {
-        let file = file_name(pointer.segment);
-        let read = self.disk_mut().read_now(&file, pointer.offset.into(), pointer.len);
-        let mut bytes = match read {
+        let mut bytes = match self.read_to_move(pointer).ok_or(Stop::Cold)? {
             Ok(bytes) => bytes,
             // Give up and move zeros, which fail their checksum. The value then reads as corrupt,
             // and not as absent.
@@ -370,6 +384,14 @@ impl Store {
 
 /// The reason why a walk stops before its end.
 enum Stop {
+    /// Requests are served while other threads read what it needs.
+    Cold,
     NoRoom,
     Unreadable(Box<UnmovableValue>),
+}
+
+impl Stop {
+    fn cold_if(must_wait: bool) -> Result<(), Stop> {
+        if must_wait { Err(Stop::Cold) } else { Ok(()) }
+    }
 }
