@@ -29,6 +29,7 @@ use super::dial::Dialler;
 use super::disk_room::{RecentGrowth, backfill_allowances, within_quota};
 use super::hint_notice::HintNotice;
 use super::redis_notices;
+use super::turn_notice::TurnNotice;
 use crate::server::actor_gc::fence_on_all_shards;
 use crate::server::data::growth::LogGrowth;
 use crate::server::metrics::refused_clients::RefusalReports;
@@ -90,6 +91,7 @@ pub(in crate::server) struct ControlLoop {
     pub(in crate::server) refusal_reports: RefusalReports,
     pub(in crate::server) next_space_check: Duration,
     pub(in crate::server) hint_notice: HintNotice,
+    pub(in crate::server) turn_notice: TurnNotice,
     pub(in crate::server) recent_growth: RecentGrowth,
     /// How much the log grew lately.
     pub(in crate::server) growth: LogGrowth,
@@ -325,6 +327,7 @@ impl ControlLoop {
             room_kib: free.saturating_sub(kept_free) >> 10,
         }));
         self.hint_notice.update(&self.context);
+        self.turn_notice.update(&self.context);
         let Some(view) = self.context.view() else { return };
         let room = |member| Some(self.control.disk_room(member)?.saturating_sub(growth));
         let allowances = Arc::new(backfill_allowances(&view, self.context.shards, room));

@@ -15,3 +15,4 @@ pub(super) mod disk_room;
 mod hello_queue;
 pub(super) mod hint_notice;
 pub(super) mod redis_notices;
+pub(super) mod turn_notice;

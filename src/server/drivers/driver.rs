@@ -50,6 +50,7 @@ use crate::server::memory::{HintShare, MemoryPart};
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::hot_keys::Sampler;
+use crate::server::metrics::turns::{LONG_TURN, TurnMeter, Work};
 use crate::server::network::lanes::Lanes;
 use crate::server::queues::inbox::{Completion, DrainGuard, Inbox, InboxItem, ShardStats};
 use crate::server::requests::activity_gathers::ActivityGathers;
@@ -86,6 +87,7 @@ pub(in crate::server) struct Driver {
     /// The keyspace notifications that must not be delivered a second time.
     pub(super) reported_events: ReportedEvents,
     pub(super) sampler: Sampler,
+    pub(super) turn_meter: TurnMeter,
     pub(in crate::server) now: Now,
     /// `now.elapsed` in microseconds.
     pub(super) now_micros: u64,
@@ -188,6 +190,7 @@ impl Driver {
             activity_gathers: ActivityGathers::default(),
             reported_events: ReportedEvents::default(),
             sampler: Sampler::default(),
+            turn_meter: TurnMeter::new(LONG_TURN * context.timeout_factor),
             now: context.clock.now(),
             now_micros: 0,
             stopping: false,
@@ -233,7 +236,10 @@ impl Driver {
             self.context.progress.toggle_round(self.context.number);
             // Other shards may have taken memory for hints during the wait.
             self.hint_share.update(&self.context.memory, &mut self.shard);
+            self.turn_meter.begin();
             self.round(&events)?;
+            let counts = self.context.drivers[usize::from(self.context.number)].turns();
+            self.turn_meter.end(self.shard.store().blocking_reads(), counts);
             self.context.progress.toggle_round(self.context.number);
             if let Some(end) = self.end {
                 break end;
@@ -373,6 +379,7 @@ impl Driver {
         // Closing a lane steps the shard, so it comes before the append.
         self.close_scheduled();
         self.report_drained();
+        self.turn_meter.switch_to(Work::Log);
         self.append();
         self.index.tend(self.shard.store_mut(), self.now.elapsed);
         self.log.schedule_segment_work(&mut self.shard, self.now.elapsed);
@@ -382,6 +389,7 @@ impl Driver {
         self.log.record_log_end(&self.shard)?;
         self.log.report_disk_state(&self.shard);
         self.upkeep.tend(&self.shard, self.now.elapsed);
+        self.turn_meter.switch_to(Work::Clients);
         self.publish_stats();
         // Only now may anything leave: every dot of this round is in the log, or the
         // restore-detection file says that it may be missing.
@@ -430,7 +438,9 @@ impl Driver {
 
     fn fire_timers(&mut self) {
         if self.shard.next_deadline().is_some_and(|due| due <= self.now.elapsed) {
+            self.turn_meter.switch_to(Work::Background);
             self.step(Event::Tick);
+            self.turn_meter.switch_to(Work::Clients);
         }
         self.close_overdue_gathers();
         self.answer_overdue_activity();

@@ -9,6 +9,7 @@ use super::driver::Driver;
 use super::load_shedding::NATIVE_WAIT_MAX;
 use super::overload::Allowance;
 use super::turn::Turn;
+use crate::server::metrics::turns::Work;
 
 impl Driver {
     /// Begins a round, and reads the connections that earlier rounds have had no time for.
@@ -43,7 +44,11 @@ impl Driver {
     pub(super) fn read_or_defer(&mut self, at: usize, until_empty: bool) {
         let is_native = match self.sockets.connections.get_mut(at).map(|it| &it.role) {
             None => return,
-            Some(Role::Lane(_)) => return self.on_readable(at, until_empty),
+            Some(Role::Lane(_)) => {
+                self.turn_meter.switch_to(Work::Members);
+                self.on_readable(at, until_empty);
+                return self.turn_meter.switch_to(Work::Clients);
+            }
             Some(Role::Client(_)) => true,
             Some(Role::Redis(_)) => false,
         };
@@ -64,7 +69,10 @@ impl Driver {
 
     /// Gives turns to the clients in the queue, while there is room and time.
     pub(super) fn serve_waiting_clients(&mut self) {
-        let mut time = Turn::of_round();
+        if self.turns.queue.len() == 0 {
+            return;
+        }
+        let mut time = self.turns.round.rest();
         // A client that joins the queue again waits for the next round.
         for _ in 0..self.turns.queue.len() {
             if time.is_over() {

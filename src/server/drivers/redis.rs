@@ -249,6 +249,10 @@ impl Driver {
                 continue;
             }
             if self.batch_commands(at) {
+                // A batch that became full has run.
+                if !self.batches.has_unsent() && turn.is_over() {
+                    return Pause::TurnOver;
+                }
                 continue;
             }
             let connection = self.sockets.connections.get_mut(at);
@@ -331,7 +335,10 @@ impl Driver {
 
     /// Gives a turn to each client whose commands can go on, while the round has time.
     pub(in crate::server) fn continue_redis_clients(&mut self) {
-        let mut round = Turn::of_round();
+        if self.scheduled_redis_clients.is_empty() {
+            return;
+        }
+        let mut round = self.turns.round.rest();
         for _ in 0..self.scheduled_redis_clients.len() {
             if round.is_over() {
                 return;

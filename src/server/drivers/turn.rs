@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 /// Long enough for hundreds of small requests, which then still share one append and one write.
 const TURN: Duration = Duration::from_millis(2);
-/// The time of one round for a list of clients. Without it, a round would grow with their number, and
-/// other members would take this node for silent.
-const ROUND: Duration = Duration::from_millis(10);
+/// The time of one round for all clients. Without it, a round would grow with their number, and every
+/// small request would wait for that.
+const ROUND: Duration = Duration::from_millis(5);
 
 /// The time for one source of work. It begins at the first check, so that a turn always makes
 /// progress, and the fast path need not read the clock.
@@ -27,9 +27,16 @@ impl Turn {
         Turn { extra, ..Turn::default() }
     }
 
-    /// The time for all clients of a list.
+    /// The time for all clients of a round.
     pub(super) fn of_round() -> Self {
         Turn::extended_by(ROUND - TURN)
+    }
+
+    /// What is left of this time for a further list of clients. That is at least one turn, so that the
+    /// earlier lists cannot starve it.
+    pub(super) fn rest(&self) -> Self {
+        let used = self.began.map_or(Duration::ZERO, |began| began.elapsed());
+        Turn::extended_by(self.extra.saturating_sub(used))
     }
 
     /// The turn of a member's lane. It is longer than all clients get in a round, because its frames

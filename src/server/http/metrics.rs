@@ -28,6 +28,7 @@ use crate::server::metrics::counters::Metrics;
 use crate::server::metrics::dropped_log_lines::dropped_log_lines;
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::timings::{BUCKET_BOUNDS, Sums, Timings};
+use crate::server::metrics::turns::{TURN_BOUNDS, TurnCounts, Work};
 use crate::server::queues::inbox::{Mailbox, Permit, ShardStats};
 use crate::server::queues::local_client::LocalClient;
 use crate::server::requests::validation::ControlRequest;
@@ -49,6 +50,7 @@ pub(super) async fn answer(context: &NodeContext) -> Result<FullResponse, Proble
     let version: &[(&str, &str)] = &[("version", env!("CARGO_PKG_VERSION"))];
     page.gauge("ringdove_build_info", "The release of this node.", &[(version, 1)]);
     requests(&mut page, context);
+    turns(&mut page, context);
     // These run concurrently, because a hanging disk stalls all of them and the scrape has a
     // timeout.
     let control =
@@ -197,6 +199,23 @@ fn requests(page: &mut Page, context: &NodeContext) {
     let waiting = context.http.waiting.load(std::sync::atomic::Ordering::Relaxed);
     let help = "Long polls and event streams that are open at this node's HTTP front.";
     page.gauge("ringdove_http_waiting_requests", help, &[(&[], waiting)]);
+}
+
+/// How long the shards work between two polls.
+fn turns(page: &mut Page, context: &NodeContext) {
+    let sum = |of: &dyn Fn(&TurnCounts) -> u64| -> u64 {
+        context.drivers.iter().map(|it| of(it.turns())).sum()
+    };
+    let buckets = Vec::from_iter((0..=TURN_BOUNDS.len()).map(|at| sum(&|it| it.buckets[at].get())));
+    let seconds = sum(&|it| it.nanoseconds.get()) as f64 / 1e9;
+    let name = "ringdove_turn_duration_seconds";
+    page.histogram(name, "How long the shards worked at a stretch, while new requests waited.");
+    page.buckets(name, &[], (&TURN_BOUNDS, &buckets), seconds);
+    let long =
+        Work::ALL.map(|(work, name)| ([("work", name)], sum(&|it| it.long[work as usize].get())));
+    let samples = Vec::from_iter(long.iter().map(|(labels, count)| (&labels[..], *count)));
+    let help = "Turns of 50 ms or more, by the kind of work that took the most of each.";
+    page.counter("ringdove_long_turns_total", help, &samples);
 }
 
 /// The sums over the shards. A sum has no sample unless all shards answered: it would be too small,

@@ -11,3 +11,4 @@ pub(super) mod hot_keys;
 pub(super) mod refused_clients;
 pub(super) mod slow_log;
 pub(super) mod timings;
+pub(super) mod turns;

@@ -280,6 +280,7 @@ impl Node {
             refusal_reports: RefusalReports::default(),
             next_space_check: Duration::ZERO,
             hint_notice: Default::default(),
+            turn_notice: Default::default(),
             recent_growth: Default::default(),
             growth: LogGrowth::default(),
             roster: None,

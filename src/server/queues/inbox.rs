@@ -41,6 +41,7 @@ use crate::server::metrics::counters::Counters;
 #[cfg(feature = "http")]
 use crate::server::metrics::gauges::ShardGauges;
 use crate::server::metrics::timings::Timings;
+use crate::server::metrics::turns::TurnCounts;
 use crate::server::network::unresponsive::Verdicts;
 use crate::server::requests::gathers::Parts;
 
@@ -232,6 +233,7 @@ struct InboxState {
     counters: Arc<Counters>,
     timings: Timings,
     redis_timings: Timings,
+    turns: TurnCounts,
     subscribers: Subscribers,
     activity: DriverActivity,
 }
@@ -277,6 +279,7 @@ pub(in crate::server) fn inbox(waker: mio::Waker, counters: Arc<Counters>) -> (M
         counters,
         timings: Timings::default(),
         redis_timings: Timings::default(),
+        turns: TurnCounts::default(),
         subscribers: Subscribers::default(),
         activity: DriverActivity::default(),
     });
@@ -343,6 +346,11 @@ impl Mailbox {
     /// The request statistics of the driver's Redis clients.
     pub(in crate::server) fn redis_timings(&self) -> &Timings {
         &self.shared.redis_timings
+    }
+
+    /// How long the driver's turns take.
+    pub(in crate::server) fn turns(&self) -> &TurnCounts {
+        &self.shared.turns
     }
 
     /// The driver's clients that wait for messages.
