@@ -357,6 +357,10 @@ impl Observer {
                 if is_noted(history, dot) || self.renewals.has(history, slot, dot) {
                     continue;
                 }
+                // Requests that have waited run in one step, so a delete may replace a write of that step.
+                let earlier =
+                    (first..dot.counter).filter_map(|it| self.op(slot, Dot::new(actor, it)));
+                seen.extend(earlier.filter(|op| history.op(*op).key == key));
                 // The dot may belong to one of several deletes; only the reply tells which.
                 let fits = |op: &&mut Op| awaited_delete(op) && op.key == key;
                 for op in history.ops.iter_mut().filter(fits) {

@@ -50,6 +50,8 @@ const PACED_REMOVALS_MAX: usize = 128;
 const PACED_READS_MAX: usize = 32;
 /// The most removals in flight, with those that writes have earned.
 const REMOVALS_MAX: usize = 8_192;
+/// The most earned removals that one step begins, unless it must keep up with the writes.
+const EARNED_PER_STEP: usize = 256;
 /// The most expired values that one step looks at, and how many more for each removal that is earned.
 /// Most values are for other replicas to remove.
 const SCANNED_PER_STEP: usize = 1024;
@@ -78,6 +80,8 @@ pub(super) struct Removals {
     /// The values that wait for a confirmation, by its ID.
     confirming: BTreeMap<u64, Vec<Expiry>>,
     credit: Credit,
+    /// How many deadlines had been added at the last step, if that has left expired values for the next.
+    added_when_behind: Option<u64>,
     /// How long ago the oldest value of the last step had expired, in milliseconds.
     backlog_ms: u64,
     /// The last expired value that the scan has looked at.
@@ -139,7 +143,10 @@ impl Removals {
         if !has_confirmations(core) {
             return Room { earned: 0, paced: PACED_READS_MAX.saturating_sub(busy) };
         }
-        let earned = self.credit.available(core.store.value_deadlines_added());
+        let added = core.store.value_deadlines_added();
+        // All the credit of earlier writes at once would make a long turn.
+        let new = self.added_when_behind.map_or(0, |before| added - before) as usize;
+        let earned = self.credit.available(added).min(EARNED_PER_STEP + new);
         Room {
             earned: earned.min(REMOVALS_MAX.saturating_sub(busy)),
             paced: PACED_REMOVALS_MAX.saturating_sub(busy),
@@ -198,7 +205,11 @@ impl Removals {
         if !has_confirmations(core) {
             return due.into_iter().for_each(|expiry| self.remove_by_read(core, gets, expiry));
         }
-        let paced = self.credit.spend(core.store.value_deadlines_added(), due.len());
+        let added = core.store.value_deadlines_added();
+        let next = core.store.expiring(self.last).next();
+        let is_behind = next.is_some_and(|(at, ..)| at <= now.wall_ms);
+        self.added_when_behind = is_behind.then_some(added);
+        let paced = self.credit.spend(added, due.len());
         core.pacer.record_pulled(now.elapsed, paced as u64 * REMOVAL_COST_BYTES);
         if !due.is_empty() {
             let slots = due.iter().map(|(_, token, _)| token.slot());

@@ -22,6 +22,8 @@ pub type Due = (u64, Position);
 
 /// A scan also lists what expires within this many milliseconds, so that a slot is scanned seldom.
 const LOOKAHEAD_MS: u64 = 120_000;
+/// How many listed values, and how many listed keys with subkeys, a cut looks at.
+const SAVED_EXACTLY_MAX: usize = 8_192;
 /// So many keys may always wait for a replica with nothing but their TTL record.
 const WAITING_MIN: usize = 1_024;
 
@@ -123,13 +125,22 @@ impl Deadlines {
         }
     }
 
-    /// For each slot with deadlines, a time at or before the earliest.
-    pub(super) fn by_slot(&self) -> BTreeMap<Slot, u64> {
+    /// For each slot that may have deadlines, a time at or before the earliest. `slots` are all slots.
+    pub(super) fn by_slot(&self, slots: &BTreeSet<Slot>) -> BTreeMap<Slot, u64> {
         let mut earliest = self.earliest.clone();
-        let values = self.values.iter().map(|(at, token, _)| (*at, *token));
-        for (at, token) in values.chain(self.collections.iter().map(|(at, key)| (*at, key.0))) {
-            let known = earliest.entry(token.slot()).or_insert(at);
+        let mut lower = |slot: Slot, at: u64| {
+            let known = earliest.entry(slot).or_insert(at);
             *known = at.min(*known);
+        };
+        let mut values = self.values.iter().map(|(at, token, _)| (*at, *token));
+        let mut collections = self.collections.iter().map(|(at, key)| (*at, key.0));
+        let first = values.by_ref().take(SAVED_EXACTLY_MAX);
+        for (at, token) in first.chain(collections.by_ref().take(SAVED_EXACTLY_MAX)) {
+            lower(token.slot(), at);
+        }
+        // With more, most slots have a deadline, and the next one is a bound for all the rest.
+        if let Some((at, _)) = values.next().into_iter().chain(collections.next()).min() {
+            slots.iter().for_each(|slot| lower(*slot, at));
         }
         earliest
     }

@@ -205,7 +205,7 @@ impl Index {
         put_list(out, self.void_subtotals.iter(), |out, (_, key)| {
             out.put_byte_string(key.as_bytes())
         });
-        put_by_slot(out, &self.deadlines.by_slot());
+        put_by_slot(out, &self.deadlines.by_slot(&self.touched));
         put_by_slot(out, &self.stored.as_ref().expect("only an index with runs takes cuts").floors);
         bytes
     }

@@ -268,7 +268,7 @@ impl Index {
                 self.unsaved.outdated_after = next.last().map(|(at, _)| at.clone());
                 return;
             }
-            left -= next.len();
+            left -= next.len().max(1);
             self.unsaved.outdated.pop();
             if notes.is_empty() {
                 // An emptied `BTreeMap` keeps its last node, so replace it to free the memory.

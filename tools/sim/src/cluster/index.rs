@@ -36,10 +36,14 @@ fn difference(own: &Store, log: &Store) -> Option<String> {
 /// Compares the names in an index with the keys that have entries in the log.
 fn difference_of_names(own: &Store, log: &Store) -> Option<String> {
     let names = own.names_from(&[]).filter_map(|(name, exists)| exists.then_some(name));
-    let names = Vec::from_iter(names);
+    let mut names = Vec::from_iter(names);
     let keys = log.occupied().flat_map(|slot| log.walk(slot, None));
     let keys = keys.map(|((_, key), _)| [key.bucket().as_bytes(), &[0], key.key()].concat());
     let keys = Vec::from_iter(BTreeSet::from_iter(keys));
+    // The names of a slot that is being dropped go in steps. A listing looks their entries up.
+    if own.dropping_entries() > 0 {
+        names.retain(|name| keys.contains(name));
+    }
     let text = |names: &[Vec<u8>]| names.join(&b' ').escape_ascii().to_string();
     (names != keys).then(|| format!("the names are [{}], not [{}]", text(&names), text(&keys)))
 }
