@@ -129,6 +129,13 @@ impl Observer {
         }
     }
 
+    /// Notes the dots of late writes that another request has replaced in the same step.
+    pub(crate) fn note_replaced_mints(&mut self, history: &mut History, effects: &[Effect]) {
+        let values = effects.iter().filter_map(sent_write).filter_map(|(.., it)| it.values.first());
+        let operations = Vec::from_iter(values.map(|(_, value)| value.meta.operation));
+        self.note_batched_mints(history, &operations, effects);
+    }
+
     /// Notes the dots of the overwrites of a batch, from the frames of its step. One of them may
     /// have replaced another already, and their replies name no dots.
     pub(crate) fn note_batched_mints(

@@ -15,7 +15,7 @@ use ringdove_protocol::wire::Request;
 
 use super::waiting::Waiting;
 use crate::shard::event::Event;
-use crate::shard::replies::ReplyTo;
+use crate::shard::in_flight::reply_to::ReplyTo;
 use crate::storage::{ColdRows, READS_PER_STEP, ReadTicket};
 
 /// How often commands begin again without getting any further. After that they block. Only a script

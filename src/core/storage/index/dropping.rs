@@ -9,21 +9,10 @@ use ringdove_protocol::ring::Slot;
 
 use super::collections::entry_memory;
 use super::entry::account_replacement;
-use super::slots::{Counts, Index, SlotIndex};
+use super::slots::{Counts, DroppedSlot, Index, SlotIndex};
 use super::stored::Span;
 use super::summary::SummaryBuilder;
 use crate::storage::Position;
-
-/// A slot that has been reset.
-pub(super) struct DroppedSlot {
-    pub(super) index: Box<SlotIndex>,
-    /// The last entry that no longer counts.
-    after: Option<Position>,
-    /// The key whose subkeys the walk is in, with their summary unless that is cached.
-    parent: Option<(Position, Option<SummaryBuilder>)>,
-    /// Whether no entry counts any more, so that only memory is left to free.
-    is_uncounted: bool,
-}
 
 impl Index {
     /// Empties a slot in one step.

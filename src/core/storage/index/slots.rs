@@ -16,7 +16,6 @@ use super::buckets::Buckets;
 use super::collections::{Collections, entry_memory, known_to, summary_memory, unknown_to};
 use super::cut::{Cut, Unsaved};
 use super::deadlines::Deadlines;
-use super::dropping::DroppedSlot;
 use super::entry::IndexEntry;
 use super::fingerprints::Fingerprints;
 use super::hints::PackedHint;
@@ -26,6 +25,7 @@ use super::ordered::OrderedTable;
 use super::packed::PackedKey;
 use super::space::{self, SpaceUsage};
 use super::stored::Stored;
+use super::summary::SummaryBuilder;
 use crate::storage::log::batch::HEADER_BYTES;
 use crate::storage::log::removed::RemovedSegments;
 use crate::storage::{HintHead, HintId, KeyUse, Position, RangeContext, ValuePointer};
@@ -155,6 +155,17 @@ impl SlotIndex {
         });
         self.keys.needed_memory() as u64 + plain.chain(subkeys).sum::<u64>()
     }
+}
+
+/// A slot that has been reset.
+pub(super) struct DroppedSlot {
+    pub(super) index: Box<SlotIndex>,
+    /// The last entry that no longer counts.
+    pub(super) after: Option<Position>,
+    /// The key whose subkeys the walk is in, with their summary unless that is cached.
+    pub(super) parent: Option<(Position, Option<SummaryBuilder>)>,
+    /// Whether no entry counts any more, so that only memory is left to free.
+    pub(super) is_uncounted: bool,
 }
 
 /// Where eviction goes on.

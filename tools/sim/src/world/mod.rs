@@ -388,6 +388,7 @@ impl World {
             observer.after_mint(history, it, shard, snapshot);
         } else if may_mint_late {
             observer.note_late_mints(history, it, shard);
+            observer.note_replaced_mints(history, &effects);
         }
         // This must precede the observation of the frames, which carry the same dots.
         observer.note_hints(history, it, shard, |history, key, context| {
