@@ -20,7 +20,6 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Epoch, MemberNumber, Ring, Slot};
 
 use crate::batched::ObservedRunner;
-use crate::checkers::cold_pages::Reads;
 use crate::event_queue::SimEvent;
 
 /// What an exact clock shows when a run begins, in milliseconds since 1970.
@@ -138,6 +137,13 @@ pub(crate) struct Process {
     pub(crate) shards: Vec<Running>,
     /// The events that wait while the process is paused. `None` if it is not paused.
     pub(crate) paused: Option<VecDeque<SimEvent>>,
+}
+
+/// The reads of a shard whose disk has a page cache.
+#[derive(Debug, Default)]
+pub(crate) struct Reads {
+    pub(crate) in_flight: usize,
+    pub(crate) next_eviction: Duration,
 }
 
 /// A running shard, with the state of its driver and its fsync thread.

@@ -10,13 +10,6 @@ use crate::cluster::Cluster;
 /// The least time between two evictions.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The reads of one shard.
-#[derive(Debug, Default)]
-pub(crate) struct Reads {
-    in_flight: usize,
-    next_eviction: Duration,
-}
-
 impl Cluster {
     /// Evicts a shard's pages if it is time, after a step in which it has begun this many reads.
     pub(crate) fn evict_pages(&mut self, node: usize, shard: usize, begun: usize) {

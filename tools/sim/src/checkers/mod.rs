@@ -31,7 +31,7 @@
 //! protocol, so that a wrong rule cannot excuse itself.
 
 mod antichain;
-pub(crate) mod cold_pages;
+mod cold_pages;
 pub(crate) mod commands;
 mod convergence;
 mod deadlines;
