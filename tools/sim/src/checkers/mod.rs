@@ -31,7 +31,6 @@
 //! protocol, so that a wrong rule cannot excuse itself.
 
 mod antichain;
-mod cold_pages;
 pub(crate) mod commands;
 mod convergence;
 mod deadlines;

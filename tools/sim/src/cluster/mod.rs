@@ -8,6 +8,7 @@
 //!
 //! Not here: the phases of a run (`world::phases`).
 
+mod cold_pages;
 mod collections;
 pub(crate) mod final_checks;
 pub(crate) mod index;
