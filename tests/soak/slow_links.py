@@ -23,7 +23,15 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 from bursts import LARGEST, MEDIUM, NODE_MEMORY, Burst, Clients, run_clients, values
-from launcher import Failed, Node, check, check_none_has_exited, start, stopping, wait_until_healthy
+from launcher import (
+    Failed,
+    Node,
+    check,
+    check_none_has_exited,
+    start,
+    stopping,
+    wait_until_healthy,
+)
 
 RATES = [200]
 NAMES = ["n1", "n2", "n3"]
