@@ -71,7 +71,7 @@ fn the_page_has_every_metric_with_its_help_and_no_others() {
     // The page gives the types by this rule instead of a column.
     for (name, kind) in comments("# TYPE ") {
         let expected = match name {
-            "ringdove_request_duration_seconds" => "histogram",
+            "ringdove_request_duration_seconds" | "ringdove_turn_duration_seconds" => "histogram",
             _ if name.ends_with("_total") => "counter",
             _ => "gauge",
         };
