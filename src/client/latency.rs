@@ -2,7 +2,7 @@
 //!
 //! One request at a time is timed. A moving average says when an answer is overdue. The worst latency
 //! of each recent second says whether the node is slow, because an average would forget a pause
-//! before the next one begins.
+//! before the next one begins. If two nodes have both been slow, the last request tells which still is.
 //!
 //! Invariant: this module is pure; time is passed in. Not here: which requests are timed
 //! (`retry_policy`), and what follows for a slow replica (`pool::replicas`) or endpoint (`pool::trial`).
@@ -38,6 +38,7 @@ const SLOWER_FACTOR: u32 = 3;
 pub(super) struct Latency {
     timed: Option<Timed>,
     average: Duration,
+    last: Duration,
     /// The worst latency of each second in microseconds, beginning with the current one.
     worst: [u32; MEMORY_SECONDS],
     second_began: Option<Instant>,
@@ -56,7 +57,9 @@ struct Timed {
 pub(super) struct Estimate {
     /// The worst recent latency, including the age of the request that is being timed.
     pub worst: Duration,
-    /// Whether that request is much older than the average explains.
+    /// The latency of the last timed request that was answered.
+    pub last: Duration,
+    /// Whether the request that is being timed is much older than the average explains.
     pub is_overdue: bool,
 }
 
@@ -87,6 +90,7 @@ impl Latency {
         self.worst[0] = self.worst[0].max(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
         // A heartbeat waits for no replica, so it says nothing about the usual time of a request.
         if request != HEARTBEAT_ID {
+            self.last = took;
             // The limit keeps one pause from delaying the hedges of the next.
             let sample = took.min(self.hedge_delay(0));
             self.average = (self.average * (AVERAGE_DIVISOR - 1) + sample) / AVERAGE_DIVISOR;
@@ -97,9 +101,10 @@ impl Latency {
     pub(super) fn estimate(&mut self, now: Instant) -> Estimate {
         self.forget_old(now);
         let worst = Duration::from_micros(self.worst.into_iter().max().unwrap_or(0).into());
-        let Some(timed) = &self.timed else { return Estimate { worst, is_overdue: false } };
+        let last = self.last;
+        let Some(timed) = &self.timed else { return Estimate { worst, last, is_overdue: false } };
         let age = now.saturating_duration_since(timed.sent_at);
-        Estimate { worst: worst.max(age), is_overdue: now >= timed.overdue_at }
+        Estimate { worst: worst.max(age), last, is_overdue: now >= timed.overdue_at }
     }
 
     /// The latency that was reached in several different seconds. One hiccup does not raise it.
@@ -131,7 +136,10 @@ impl Estimate {
     fn is_worse_than(self, other: Estimate) -> bool {
         // After a hiccup of all nodes, or of the client, only an overdue answer shows a new pause.
         let is_stuck = self.is_overdue && !other.is_overdue;
-        is_slower(self.worst, other.worst) || is_stuck && !is_slower(other.worst, self.worst)
+        // An endpoint that once waited for a slow replica has the same worst latency as that replica.
+        let is_still_slow = is_slower(self.last, other.last) && !other.is_overdue;
+        is_slower(self.worst, other.worst)
+            || (is_stuck || is_still_slow) && !is_slower(other.worst, self.worst)
     }
 }
 
@@ -191,11 +199,11 @@ mod tests {
         assert!(!latency.on_answered(2, 100, start + MS * 9), "only the first is timed");
         assert_eq!(
             latency.estimate(start + MS * 10),
-            Estimate { worst: MS * 10, is_overdue: true }
+            Estimate { worst: MS * 10, last: Duration::ZERO, is_overdue: true }
         );
         assert!(latency.on_answered(1, 100, start + MS * 200));
         sample(&mut latency, start + MS * 5_000, 1);
-        let remembered = Estimate { worst: MS * 200, is_overdue: false };
+        let remembered = Estimate { worst: MS * 200, last: MS, is_overdue: false };
         assert_eq!(latency.estimate(start + MS * 15_900), remembered);
         assert_eq!(latency.estimate(start + MS * 16_100).worst, MS);
         assert_eq!(latency.estimate(start + MS * 3_600_000).worst, Duration::ZERO);
@@ -237,9 +245,26 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_replica_is_left_for_an_endpoint_that_waited_for_it_only_at_first() {
+        let mut replica = Latency::default();
+        let mut endpoint = Latency::default();
+        let mut now = sample(&mut endpoint, Instant::now(), 200);
+        now = sample(&mut endpoint, now, 1);
+        now = sample(&mut replica, now, 200);
+        replica.on_sent(HEARTBEAT_ID, 0, now);
+        assert!(replica.on_answered(HEARTBEAT_ID, 100, now));
+        let mut chosen = |now| {
+            let all = [("replica", replica.estimate(now)), ("endpoint", endpoint.estimate(now))];
+            fastest(all.into_iter())
+        };
+        assert_eq!(chosen(now), Some("endpoint"));
+        assert_eq!(chosen(now + MS * 17_000), Some("replica"), "it is tried again");
+    }
+
+    #[test]
     fn candidates_keep_their_order_unless_one_is_clearly_faster() {
-        let answering = |ms| Estimate { worst: MS * ms, is_overdue: false };
-        let overdue = |ms| Estimate { worst: MS * ms, is_overdue: true };
+        let answering = |ms| Estimate { worst: MS * ms, last: MS, is_overdue: false };
+        let overdue = |ms| Estimate { worst: MS * ms, last: MS, is_overdue: true };
         let chosen = |all: &[Estimate]| fastest(all.iter().copied().enumerate());
         assert_eq!(chosen(&[answering(20), answering(0)]), Some(0));
         assert_eq!(chosen(&[answering(300), answering(100), answering(150)]), Some(0));
