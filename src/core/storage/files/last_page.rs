@@ -11,7 +11,7 @@ use std::os::unix::fs::FileExt;
 use super::names::FileName;
 use super::zeros::ZEROS;
 
-/// The block size of the usual file systems, which is the unit in which they read before a write.
+/// The block size of common file systems, which is the unit in which they read before a write.
 const PAGE_BYTES: u64 = 4 << 10;
 
 /// The end of the last append.

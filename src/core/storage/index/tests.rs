@@ -509,7 +509,7 @@ fn a_large_slot_is_gone_at_once_and_is_dropped_in_steps() {
         (0..3_000).for_each(|number| it.stage(member(number), true));
         it.tend();
         (0..200).for_each(|number| it.stage_logged_delete(member(number)));
-        // A cut is under way after these.
+        // A cut is in progress after these.
         (0..steps_before).for_each(|_| assert!(!it.step()));
         let slot = Token::of(&key(0)).slot();
         it.store.stage_slot_reset(slot);

@@ -36,7 +36,7 @@ const BACKLOG_BYTES_MIN: u64 = 32 << 20;
 /// How many entries one step looks at in order to copy the changed ones, and in order to evict some.
 const COPIED_PER_STEP: usize = 8_192;
 const VISITED_PER_STEP: usize = 32_768;
-/// With a tiny cache the steps of a cut are shorter, so that tests meet one that is under way.
+/// With a tiny cache the steps of a cut are shorter, so that tests meet one that is in progress.
 const CACHE_BYTES_PER_COPIED: u64 = 256;
 const COPIED_PER_STEP_MIN: u64 = 16;
 /// Dropping an entry of a slot that was reset takes as long as looking at this many.
