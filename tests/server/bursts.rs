@@ -91,28 +91,63 @@ fn fifty_writes_of_4_mb_at_one_node_all_succeed() {
     assert_eq!(lanes_lost(&cluster), before);
 }
 
-#[test]
-#[ignore = "of the largest sizes"]
-fn writes_with_large_replies_wait_while_earlier_replies_are_unread() {
-    const COUNT: usize = 24;
-    // The client buffers have 32 MiB, and the replies take more than four times as much.
-    let cluster = start_with_memory(&[1], 256 * MIB, None);
-    let mut clients = Vec::from_iter((0..COUNT).map(|_| Redis::to(cluster.addrs[0])));
-    for (number, redis) in clients.iter_mut().enumerate() {
-        redis.send_raw(&encoded(&set(number, 6 * MIB)));
-        assert_eq!(redis.reply(), Reply::Simple("OK".to_owned()));
-    }
-    for (number, redis) in clients.iter_mut().enumerate() {
-        redis.send_raw(&encoded(&[b"GETDEL".to_vec(), format!("key-{number}").into_bytes()]));
+/// Lets many clients of one node store two large values each, and then take them back all at once. Nobody
+/// reads for a while, so the replies would take several times the node's client buffers and its sockets.
+/// In the commands, `#` stands for the key.
+fn take_values_without_reading(bucket: &str, store: &str, take: &[&str]) {
+    const COUNT: usize = 40;
+    const BYTES: usize = 7 * MIB / 2;
+    // With five nodes, the first is no replica of some keys.
+    let cluster = start_with_memory(&[1; 5], 256 * MIB, None);
+    let words = |line: &str, number: usize| {
+        Vec::from_iter(line.replace('#', &format!("key-{number}")).split(' ').map(Vec::from))
+    };
+    let mut clients = Vec::from_iter((0..COUNT).map(|client| {
+        let mut redis = Redis::to(cluster.addrs[0]);
+        redis.send_raw(&encoded(&words(&format!("RD.BUCKET {bucket}"), client)));
+        assert_eq!(redis.reply(), Reply::bulk(bucket));
+        for number in [client, client + COUNT] {
+            redis.send_raw(&encoded(&[words(store, number), vec![value(number, BYTES)]].concat()));
+            let reply = redis.reply();
+            assert!(matches!(reply, Reply::Simple(_) | Reply::Number(1)), "{reply:?}");
+        }
+        redis
+    }));
+    for number in 0..2 * COUNT {
+        let redis = &mut clients[number % COUNT];
+        take.iter().for_each(|line| redis.send_raw(&encoded(&words(line, number))));
     }
     std::thread::scope(|scope| {
-        for (number, mut redis) in clients.into_iter().enumerate() {
+        for (client, mut redis) in clients.into_iter().enumerate() {
             scope.spawn(move || {
-                std::thread::sleep(Duration::from_secs(2));
-                assert!(redis.reply() == Reply::Bulk(value(number, 6 * MIB)), "key {number}");
+                // A longer pause would count as a stall.
+                std::thread::sleep(Duration::from_millis(1_500));
+                for number in [client, client + COUNT] {
+                    let mut reply = take.iter().map(|_| redis.reply()).reduce(|_, it| it).unwrap();
+                    while let Reply::Array(parts) = reply {
+                        reply = parts.into_iter().next().unwrap();
+                    }
+                    assert!(reply == Reply::Bulk(value(number, BYTES)), "key {number}");
+                }
+                redis.send_raw(&encoded(&words("EXISTS #", client)));
+                assert_eq!(redis.reply(), Reply::Number(0));
             });
         }
     });
+}
+
+#[test]
+#[ignore = "of the largest sizes"]
+fn writes_with_large_replies_wait_while_earlier_replies_are_unread() {
+    take_values_without_reading("default", "SET #", &["GETDEL #"]);
+    take_values_without_reading("default", "HSET # f", &["MULTI", "HVALS #", "DEL #", "EXEC"]);
+}
+
+#[test]
+#[ignore = "of the largest sizes"]
+fn pops_of_large_elements_wait_while_earlier_replies_are_unread() {
+    take_values_without_reading("serial:jobs", "RPUSH #", &["LPOP #"]);
+    take_values_without_reading("tagged:jobs", "RPUSH #", &["MULTI", "LPOP #", "INCR n#", "EXEC"]);
 }
 
 #[test]

@@ -94,6 +94,11 @@ def large_replies_of_writes(client: int) -> list[list[Command]]:
     return [[[b"SET", key, LARGEST]], [[b"SET", key, LARGEST, b"GET"]], [[b"GETDEL", key]]]
 
 
+def large_elements(client: int) -> list[list[Command]]:
+    key = b"list:%d" % client
+    return [[[b"RD.BUCKET", b"serial:jobs"]], [[b"RPUSH", key, LARGEST[: 7 * MIB // 2]]] * 3, [[b"LPOP", key]] * 3]
+
+
 BURSTS = {
     "many-keys": Burst(1, [Clients(500, many_keys(1_000))]),
     "very-many-keys": Burst(1, [Clients(3, many_keys(100_000))]),
@@ -103,6 +108,7 @@ BURSTS = {
     "pipelines": Burst(1, [Clients(1_000, values(MEDIUM, pipeline=4, rounds=3))]),
     "mixed-sizes": Burst(4, [Clients(90, values(LARGEST, pipeline=1, rounds=1)), Clients(450, values(MEDIUM, pipeline=1, rounds=3))]),
     "large-replies": Burst(1, [Clients(30, large_replies_of_writes)], read_pause=0.1),
+    "large-elements": Burst(1, [Clients(60, large_elements)], read_pause=0.2),
     "16-shards": Burst(16, [Clients(30, values(LARGEST, pipeline=1, rounds=3))]),
     "64-shards": Burst(64, [Clients(30, values(LARGEST, pipeline=1, rounds=3))]),
 }

@@ -57,22 +57,36 @@ def make_network() -> None:
         run_tool(f"ip -n {name} link set lan up")
 
 
-def redis(clients: Sequence[Clients], node: Node) -> Counter[str]:
+def redis(clients: Sequence[Clients], node: Node, _rate: int) -> Counter[str]:
     errors = asyncio.run(run_clients(Burst(1, clients), node))
     return Counter({"overloaded" if error.startswith("TRYAGAIN") else error: count for error, count in errors.items()})
 
 
-def native(value_bytes: int, node: Node) -> Counter[str]:
-    flags = f"--connections 30 --in-flight 2 --read-share 0 --keys 100 --seconds 15 --value-bytes {value_bytes}"
-    report = json.loads(node.attempt("bench", *flags.split(), "-o", "json").stdout)
+def timeout(rate: int) -> str:
+    """The timeout that the manual asks for: the default from 100 Mbit/s on, and more on slower links."""
+    return f"{max(5, 500 // rate)}s"
+
+
+def native(value_bytes: int, node: Node, rate: int, *more_flags: str) -> Counter[str]:
+    flags = f"--connections 30 --in-flight 2 --read-share 0 --keys 100 --seconds 15 --value-bytes {value_bytes} --timeout {timeout(rate)}"
+    report = json.loads(node.attempt("bench", *flags.split(), *more_flags, "-o", "json").stdout)
     print(f"{report['operations']} writes have succeeded")
     return +Counter(overloaded=report["overloaded"], unknown=report["unknown"], failed=report["failed"] - report["overloaded"])
 
 
-def http(node: Node) -> Counter[str]:
+def small_writes_to_slow_replica(node: Node, rate: int) -> Counter[str]:
+    """One replica receives a hundredth of the rate, so its lane fills with small frames."""
+    run_tool(f"tc qdisc replace dev to-{NAMES[-1]} root tbf rate {rate * 10}kbit burst 32kb latency 20ms")
+    try:
+        return native(2_000, node, rate, "--endpoints-only")
+    finally:
+        run_tool(f"tc qdisc delete dev to-{NAMES[-1]} root")
+
+
+def http(node: Node, rate: int) -> Counter[str]:
     def put(client: int) -> str:
         with closing(HTTPConnection(node.host, node.port, timeout=300)) as connection:
-            connection.request("PUT", f"/v1/kv/default/page{client}", LARGEST)
+            connection.request("PUT", f"/v1/kv/default/page{client}?timeout={timeout(rate)}", LARGEST)
             response = connection.getresponse()
             body = response.read().decode()
         return "" if response.status < 300 else "overloaded" if "overloaded" in body else f"{response.status} {body:.150}"
@@ -81,11 +95,12 @@ def http(node: Node) -> Counter[str]:
         return Counter(filter(None, clients.map(put, range(20))))
 
 
-BURSTS: dict[str, Callable[[Node], Counter[str]]] = {
+BURSTS: dict[str, Callable[[Node, int], Counter[str]]] = {
     "redis-largest": partial(redis, [Clients(12, values(LARGEST, pipeline=1, rounds=1))]),
     "redis-mixed": partial(redis, [Clients(6, values(LARGEST, pipeline=1, rounds=1)), Clients(200, values(MEDIUM, pipeline=1, rounds=1)), Clients(5, values(b"1", pipeline=1, rounds=1))]),
     "native-largest": partial(native, len(LARGEST)),
     "native-medium": partial(native, 1_000_000),
+    "slow-replica": small_writes_to_slow_replica,
     "http": http,
 }
 
@@ -101,7 +116,7 @@ def run(binary: Path, rate: int, name: str) -> None:
             start(nodes, seeds=nodes)
             wait_until_healthy(nodes, len(nodes))
             began = time.monotonic()
-            errors = BURSTS[name](nodes[0])
+            errors = BURSTS[name](nodes[0], rate)
             print(f"{name} at {rate} Mbit/s: {time.monotonic() - began:.0f} s", flush=True)
             for error, count in errors.most_common():
                 print(f"  {count} times {error}")

@@ -102,7 +102,7 @@ pub enum Event {
     Lane(MemberNumber, bool),
     /// This member has answered the [`Effect::CheckLane`] with this serial number.
     LaneChecked(MemberNumber, u16),
-    /// The check of this member has no answer yet, but its lane has moved large frames meanwhile.
+    /// The check of this member has no answer yet, but its lane has carried other frames meanwhile.
     LaneMoved(MemberNumber),
     /// This node does not store writes in time. The event is repeated for as long as that lasts.
     Stalled(StallCause),

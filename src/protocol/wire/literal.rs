@@ -123,6 +123,7 @@ literals! {
     HintsFull in FailureReason { bytes: u64 }
     InFlightLimit in FailureReason { requests: usize, bytes: u64, awaiting_fsync: usize }
     KeyMemoryFull in FailureReason { keys: u64, limit_bytes: u64 }
+    ReplyNeedsRoom in FailureReason { bytes: u32 }
     LevelTooHigh in FailureReason { level: Level, needed: usize, replicas: usize } + unmet
     NoMajority in FailureReason { needed: usize, reachable: usize }
     NoReplicaReachable in FailureReason { level: Level }

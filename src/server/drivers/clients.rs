@@ -16,6 +16,7 @@ use super::connection::{Connection, Role};
 use super::driver::Driver;
 use super::in_flight::{InFlight, MAX_CLIENT_WAITS, RequestKey};
 use crate::server::auth::access::audit;
+use crate::server::memory::client_buffers::limit_reply;
 use crate::server::queues::inbox::{Completion, DrainGuard, frame_of};
 use crate::server::requests::validation::{Destination, validate};
 
@@ -48,6 +49,7 @@ impl Driver {
             return;
         };
         access.limit_wait(&mut frame.message, self.now.wall_ms);
+        limit_reply(&mut frame.message, 0);
         let spec = frame.message.spec();
         let allowed = access.check(&spec, self.now.wall_ms);
         // The request is registered before any refusal, because `reply` expects every request to be

@@ -506,7 +506,11 @@ impl Connection {
         buffer: &mut [u8],
         counters: &Counters,
     ) -> io::Result<Filled> {
+        let before = self.transferred;
         let filled = self.read_once(buffer, counters);
+        if let Role::Lane(lane) = &mut self.role {
+            lane.buffers.on_read((self.transferred - before) as usize);
+        }
         self.check_for_reset();
         match filled {
             Ok(Filled::Bytes { len, .. }) if len < self.reserved_input => {}
@@ -544,12 +548,7 @@ impl Connection {
                 }
                 self.unparsed.reserve_exact(whole - self.unparsed.len());
             }
-            let before = self.unparsed.len();
-            let filled = self.fill_large(whole, counters);
-            if let Role::Lane(lane) = &mut self.role {
-                lane.buffers.has_moved_large |= self.unparsed.len() > before;
-            }
-            return filled;
+            return self.fill_large(whole, counters);
         }
         let kept = self.unparsed.len();
         let most = if self.to_skip > 0 { self.to_skip } else { kept + self.read_bytes() };
@@ -705,8 +704,8 @@ impl Connection {
     ) {
         let unsent = self.unsent();
         if let Some((lane, out)) = self.as_lane_with_output() {
-            let has_moved = unsent < unsent_before;
-            lane.buffers.on_written(Written { out, unsent, has_moved, error });
+            let sent = unsent_before.saturating_sub(unsent);
+            lane.buffers.on_written(Written { out, unsent, sent, error });
         }
     }
 

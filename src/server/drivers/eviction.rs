@@ -69,6 +69,7 @@ impl Driver {
         let clients = self.sockets.connections.iter().filter(|(_, it)| it.room.is_some());
         let mut has_holders = false;
         for at in Vec::from_iter(clients.map(|(at, _)| at)) {
+            has_holders |= self.refuse_late_writes(at);
             let Some(connection) = self.sockets.connections.get_mut(at) else { continue };
             let shared = connection.shared_bytes();
             let holds_room = connection.variable() + shared > 0;

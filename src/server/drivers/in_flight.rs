@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use foldhash::HashMap;
-use ringdove_protocol::wire::{ClientFront, Frame, MetricLabel, Request};
+use ringdove_protocol::wire::{ClientFront, Frame, MetricLabel, Request, SideEffect};
 
 use super::client_room::CLIENT_KEEP_BYTES;
 use super::repeatable::RepeatableRequests;
@@ -178,6 +178,18 @@ impl InFlightRequests {
             self.repeatable.keep(request, &message);
         }
         self.repeatable.postpone(request, bytes)
+    }
+
+    /// Ends the wait of the postponed writes that are `wait_max` old, or have used up a quarter of their
+    /// timeouts. Returns their IDs.
+    pub(super) fn take_late_writes(&mut self, now: Duration, wait_max: Duration) -> Vec<u64> {
+        self.repeatable.take_postponed_if(|id, request| {
+            let spec = request.spec();
+            let timeout_ms = spec.keyed().map(|it| it.timeout_ms).filter(|it| *it > 0);
+            let share = timeout_ms.map_or(wait_max, |it| Duration::from_millis(it.into()) / 4);
+            spec.effect != SideEffect::None
+                && self.requests.get(&id).is_some_and(|it| now >= it.at + wait_max.min(share))
+        })
     }
 
     /// Whether a request is being repeated, or waits for that.

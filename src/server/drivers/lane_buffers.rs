@@ -21,6 +21,10 @@ const LARGE_FRAME_BYTES: usize = 64 << 10;
 /// Frames that cannot be dropped may exceed a member's limit. A lane is given up if they have exceeded
 /// it this many times, and nothing moves.
 const STUCK_LIMIT_FACTOR: u64 = 2;
+/// A lane is moving if it carries this much between two checks or more. The checks themselves are smaller.
+const MOVED_BYTES_MIN: usize = 64 << 10;
+/// A socket that has taken nothing for this long is blocked. On a slow link it takes a third of its buffer at a time.
+const BLOCKED_AFTER: Duration = Duration::from_secs(3);
 /// How soon a lane that waits for memory is tried again. Another driver may free it, and sends no event.
 const RETRY_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -39,9 +43,8 @@ pub(in crate::server) struct LaneBuffers {
     arriving: Option<ArrivingFrame>,
     /// Since when the socket has taken nothing, although bytes wait.
     blocked_since: Option<Instant>,
-    has_unsent_large: bool,
-    /// Whether a part of a large frame has been sent or read since the last check of the lane.
-    pub(super) has_moved_large: bool,
+    /// The bytes that show that the lane is moving, although a check may wait behind them.
+    moved_bytes: usize,
     /// Why the last write has failed.
     pub(super) write_error: Option<String>,
     _open: Reservation,
@@ -79,8 +82,7 @@ impl LaneBuffers {
             unsent: member.small.empty_reservation(),
             arriving: None,
             blocked_since: None,
-            has_unsent_large: false,
-            has_moved_large: false,
+            moved_bytes: 0,
             write_error: None,
             node: Arc::clone(node),
             member,
@@ -118,15 +120,30 @@ impl LaneBuffers {
         self.arriving.as_ref().is_some_and(|frame| frame.bytes() == 0)
     }
 
-    /// Notes that a frame of this size has arrived, and takes its room if it had to ask for any.
-    pub(super) fn on_arrived(&mut self, frame_bytes: usize) -> Option<ArrivingFrame> {
-        self.has_moved_large |= frame_bytes >= LARGE_FRAME_BYTES;
+    /// Notes that a frame has arrived, and takes its room if it had to ask for any.
+    pub(super) fn on_arrived(&mut self) -> Option<ArrivingFrame> {
         self.arriving.take()
+    }
+
+    /// Counts bytes that were read from the socket.
+    #[inline]
+    pub(super) fn on_read(&mut self, bytes: usize) {
+        self.moved_bytes = self.moved_bytes.saturating_add(bytes);
+    }
+
+    /// Whether the lane has moved since this last returned `true`. What arrives does not count while the
+    /// socket takes nothing, because a link can fail in one direction.
+    pub(super) fn take_has_moved(&mut self) -> bool {
+        let is_blocked = self.blocked_since.is_some_and(|since| since.elapsed() >= BLOCKED_AFTER);
+        let has_moved = self.moved_bytes >= MOVED_BYTES_MIN && !is_blocked;
+        if has_moved || is_blocked {
+            self.moved_bytes = 0;
+        }
+        has_moved
     }
 
     /// Appends a large frame to the lane's output. It counts for the member until it is sent.
     pub(super) fn queue_large(&mut self, frame: Bytes, out: &mut Chunks) {
-        self.has_unsent_large = true;
         let _reservations = [self.member.reserve_large(frame.len())];
         out.push_shared(Bytes::from_owner(Counted { bytes: frame, _reservations }));
     }
@@ -141,9 +158,12 @@ impl LaneBuffers {
 
     /// Counts what a write to the socket has left.
     pub(super) fn on_written(&mut self, written: Written<'_>) {
-        let Written { out, unsent, has_moved, error } = written;
-        self.has_moved_large |= has_moved && self.has_unsent_large;
-        self.has_unsent_large = out.shared_bytes() > 0;
+        let Written { out, unsent, sent, error } = written;
+        let has_moved = sent > 0;
+        // A socket with room takes bytes even if none of them arrive.
+        if self.blocked_since.is_some() {
+            self.moved_bytes = self.moved_bytes.saturating_add(sent);
+        }
         self.write_error = error.map(io::Error::to_string);
         self.blocked_since = match unsent > 0 {
             true => self.blocked_since.filter(|_| !has_moved).or_else(|| Some(Instant::now())),
@@ -174,8 +194,8 @@ impl LaneBuffers {
 pub(super) struct Written<'a> {
     pub(super) out: &'a mut Chunks,
     pub(super) unsent: usize,
-    /// Whether the socket has taken any bytes.
-    pub(super) has_moved: bool,
+    /// The bytes that the socket has taken.
+    pub(super) sent: usize,
     pub(super) error: Option<&'a io::Error>,
 }
 

@@ -15,7 +15,6 @@ impl Driver {
     /// Begins a round: other drivers may have filled or freed the node's memory since the last one.
     pub(super) fn resume_lanes(&mut self) {
         self.update_full_lanes();
-        self.shard.set_clients_full(self.sockets.buffers.is_overfull());
         while let Some(id) = self.lane_flow.waiting.pop() {
             if let Some(at) = self.sockets.connections.index_of(id) {
                 self.sockets.schedule_read(at);
@@ -54,8 +53,8 @@ impl Driver {
     }
 
     /// Keeps the room of the frame that has just arrived on a lane, if it was large.
-    pub(super) fn keep_room_of_frame(&mut self, at: usize, token: Token, bytes: usize) {
-        if let Some(room) = self.lane_at(at).and_then(|lane| lane.buffers.on_arrived(bytes)) {
+    pub(super) fn keep_room_of_frame(&mut self, at: usize, token: Token) {
+        if let Some(room) = self.lane_at(at).and_then(|lane| lane.buffers.on_arrived()) {
             self.lane_flow.handled.push(HandledFrame { token, _room: room });
         }
     }

@@ -1,5 +1,5 @@
 //! Lets replies wait for room in the client buffers: a reply without room is dropped, and its request
-//! is repeated once its size has been reserved.
+//! is repeated once its size has been reserved. So is a write that was refused for the size of its reply.
 //!
 //! Invariant: only a request that had no effect is repeated, and its client gets one reply. It stays
 //! in flight meanwhile, so a Redis command keeps its place among those of its connection. Not here:
@@ -12,11 +12,15 @@ use ringdove_protocol::wire::{
 };
 
 use super::client_room::CLIENT_KEEP_BYTES;
+use super::connection::{Connection, Role};
 use super::driver::Driver;
+use super::load_shedding::NATIVE_WAIT_MAX;
 use super::room_queue::IfFull;
 use crate::server::memory::client_buffers::{
-    Account, LARGE_REPLY_BYTES, ReplyRoom, SMALL_CLIENT_BYTES, Share, repeatable_bytes,
+    Account, LARGE_REPLY_BYTES, ReplyRoom, SMALL_CLIENT_BYTES, Share, limit_reply, needed_room,
+    repeatable_bytes,
 };
+use crate::server::queues::inbox::frame_of;
 use crate::server::requests::validation::validate;
 
 /// A reply of at most this many bytes never waits, because it is no larger than its request's state.
@@ -77,7 +81,7 @@ impl Driver {
             None if self.has_room_for_small_reply(at, Some(request), bytes) => None,
             None => Some(bytes),
         };
-        let Some(missing) = missing else { return false };
+        let Some(missing) = needed_room(&frame.message).or(missing) else { return false };
         let in_flight = self.sockets.connections.get_mut(at).and_then(|it| it.in_flight_mut());
         if !in_flight.is_some_and(|it| it.postpone(request, missing)) {
             frame.message = DROPPED;
@@ -167,6 +171,25 @@ impl Driver {
         }
     }
 
+    /// Refuses the writes of a native client that have waited for room for so long that their timeouts
+    /// could end while they run. Returns whether other requests still wait.
+    pub(super) fn refuse_late_writes(&mut self, at: usize) -> bool {
+        let connection = self.sockets.connections.id(at);
+        let Some(Connection { role: Role::Client(in_flight), .. }) =
+            self.sockets.connections.get_mut(at)
+        else {
+            return false;
+        };
+        let wait_max = NATIVE_WAIT_MAX * self.context.timeout_factor;
+        let late = in_flight.take_late_writes(self.now.elapsed, wait_max);
+        let has_others = in_flight.repeatable.has_postponed();
+        for request in late {
+            let origin = Origin { driver: self.context.number, connection, request };
+            self.reply(origin, frame_of(request, DROPPED));
+        }
+        has_others
+    }
+
     /// Reserves room for as many of a client's postponed replies as fit, the oldest first.
     pub(super) fn reserve_postponed_replies(&mut self, at: usize) -> Vec<Repeat> {
         let mut repeats = Vec::new();
@@ -197,10 +220,12 @@ impl Driver {
             let buffers = &self.sockets.buffers;
             let expected = buffers.expect_reply(origin, Account::new(buffers).share(), reserved);
             let in_flight = self.sockets.connections.get_mut(at).and_then(|it| it.in_flight_mut());
-            let Some(message) = in_flight.and_then(|it| it.repeatable.repeat(request, expected))
+            let Some(mut message) =
+                in_flight.and_then(|it| it.repeatable.repeat(request, expected))
             else {
                 return;
             };
+            limit_reply(&mut message, reserved);
             match validate(request, message) {
                 _ if self.stopping => self.fail(origin, FailureReason::Stopping),
                 Ok(destination) => self.dispatch(origin, destination),

@@ -200,7 +200,7 @@ impl Driver {
         // Full checks would add most to the lanes that are late already, or busy with a copy.
         let is_repeated =
             std::mem::replace(&mut lane.last_check, check.request()) == check.request();
-        let has_moved = std::mem::take(&mut lane.buffers.has_moved_large);
+        let has_moved = lane.buffers.take_has_moved();
         if std::mem::take(&mut lane.copied_since_check) >= LaneCheck::BYTES
             || is_repeated
             || now < lane.next_full_check
@@ -254,7 +254,7 @@ impl Driver {
     ) {
         self.context.counters.lane_frames.add_single_writer(1);
         if let Ok(Some(header)) = wire::peek(&frame) {
-            self.keep_room_of_frame(at, header.token, frame.len());
+            self.keep_room_of_frame(at, header.token);
         }
         if !self.link_allows(at, member, Direction::From) {
             return self.context.counters.frames_lost.increment();

@@ -28,6 +28,7 @@ use super::redis_broker::broker;
 use super::redis_client::ReadAhead;
 use super::turn::Turn;
 use crate::server::auth::access::{Access, audit};
+use crate::server::memory::client_buffers::limit_reply;
 use crate::server::memory::process;
 use crate::server::metrics::counters::Counters;
 use crate::server::network::listen::canonical;
@@ -387,6 +388,7 @@ impl Driver {
         let connection = self.sockets.connections.id(at);
         let Some(it) = self.sockets.connections.get_mut(at) else { return };
         it.access.limit_wait(&mut message, self.now.wall_ms);
+        limit_reply(&mut message, 0);
         let spec = message.spec();
         let allowed = it.access.check(&spec, self.now.wall_ms);
         if allowed.is_ok() && spec.effect == SideEffect::Ring {

@@ -60,6 +60,17 @@ impl RepeatableRequests {
         !self.postponed.is_empty()
     }
 
+    /// Ends the wait of the postponed requests that meet a condition, and returns their IDs.
+    pub(super) fn take_postponed_if(
+        &mut self,
+        is_taken: impl Fn(u64, &Request) -> bool,
+    ) -> Vec<u64> {
+        let postponed = self.postponed.keys().copied();
+        let taken = Vec::from_iter(postponed.filter(|id| is_taken(*id, &self.requests[id])));
+        taken.iter().for_each(|id| _ = self.postponed.remove(id));
+        taken
+    }
+
     /// Counts the reply of the first postponed request as reserved. Returns its ID and its size.
     pub(super) fn reserve_first(&mut self) -> Option<(u64, usize)> {
         let (id, bytes) = self.postponed.pop_first()?;

@@ -299,6 +299,7 @@ impl Sockets {
             && !std::mem::replace(&mut room.is_repeat_scheduled, true)
         {
             self.to_repeat.push(at);
+            self.next_stall_check.get_or_insert(self.now + STALL_CHECK_INTERVAL);
         }
     }
 

@@ -24,7 +24,8 @@ use crate::http::typed::errors::{is_list, wrong_type};
 use crate::http::writes;
 use crate::server::auth::access::{Access, NEEDS_TLS, audit};
 use crate::server::memory::client_buffers::{
-    ExpectedReply, LARGE_REPLY_BYTES, Share, may_return_values, repeatable_bytes,
+    ExpectedReply, LARGE_REPLY_BYTES, Share, limit_reply, may_return_values, needed_room,
+    repeatable_bytes,
 };
 use crate::server::metrics::slow_log::Answered;
 use crate::server::queues::local_client::{LocalClient, PendingReply, Stopped};
@@ -174,10 +175,11 @@ impl Asked {
 
     fn start_with(
         context: &RequestContext,
-        message: Request,
+        mut message: Request,
         wait: Duration,
         share: Share,
     ) -> Result<Self, Stopped> {
+        limit_reply(&mut message, share.bytes());
         let deadline = Deadline::of(&message, &context.timeouts).extended(wait);
         let mut repeatable = None;
         let pending = LocalClient::start_announced(context, message, |origin, request| {
@@ -205,8 +207,13 @@ impl Asked {
                 }
             }
             let reply = self.deadline.wait(self.pending.reply()).await?;
+            self.missing = reply.as_ref().ok().and_then(needed_room);
+            if self.missing.is_some() {
+                continue;
+            }
             let is_large = reply.as_ref().is_ok_and(|reply| {
                 repeatable_bytes(reply) > LARGE_REPLY_BYTES
+                    || matches!(reply, Response::Results(answer) if answer.wrote)
                     || matches!(reply, Response::Failure(FailureReason::TooManyLargeBodies))
             });
             let repeatable = self.repeatable.as_ref().filter(|_| is_large);

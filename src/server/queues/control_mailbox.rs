@@ -146,7 +146,7 @@ impl ControlMailbox {
         self.send_event(ControlEvent::LaneChecked(member, serial));
     }
 
-    /// Reports that the check of a lane waits behind large frames, which are moving.
+    /// Reports that the check of a lane waits behind other frames, which are moving.
     pub(in crate::server) fn lane_moved(&self, member: MemberNumber) {
         self.send_event(ControlEvent::LaneMoved(member));
     }

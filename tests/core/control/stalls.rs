@@ -209,7 +209,7 @@ fn a_lane_that_is_seconds_behind_is_named_although_answers_keep_arriving() {
 }
 
 #[test]
-fn a_lane_that_moves_large_frames_is_late_but_stalls_only_when_it_stops() {
+fn a_lane_that_moves_is_late_but_stalls_only_when_it_stops() {
     let mut net = cluster(6, 3);
     let far = member(&net, 2);
     let is_late = |net: &Net| net.nodes[0].view.as_ref().expect("founded").silent.contains(&far);

@@ -5,12 +5,12 @@
 //! their shard answers without its disk. It queues behind whatever else the lane carries, so it also
 //! shows a lane that other data has blocked.
 //!
-//! A link that is merely too slow for the writes recovers whenever its member is avoided, and falls behind
-//! again afterwards. So a lane that was late is *on probation*: it has stalled as soon as it is late again,
-//! and after a stall its member gets writes but coordinates nothing.
+//! A link may work for a moment whenever its member is avoided, and fail again afterwards. So a lane that
+//! was late is *on probation*: it has stalled as soon as it is late again, and after a stall its member
+//! gets writes but coordinates nothing.
 //!
-//! One large frame can take seconds on such a link. A lane that is moving large frames is late, but has
-//! not stalled. If it is late again, its member coordinates nothing, as after a stall.
+//! On a link that is merely too slow for the writes, a check can wait for many seconds. A lane that is
+//! moving is late, but has not stalled. If it is late again, its member coordinates nothing, as after a stall.
 //!
 //! Invariant: a lane that has stalled counts as working again only after it has answered in time, and not
 //! before [`RECOVERY_TIME`] has passed. Not here: what follows from a stall (`stalls`).
@@ -60,7 +60,7 @@ struct Check {
     id: CheckId,
     /// How often it has been sent on an open lane.
     sent: u32,
-    /// What `sent` was when the lane last moved a large frame, if it has.
+    /// What `sent` was when the lane last moved, if it has.
     moved_at: Option<u32>,
 }
 
@@ -143,7 +143,7 @@ impl LaneChecks {
             let was_late =
                 self.probations.contains_key(member) || self.stalled.contains_key(member);
             let stalls_at = match check.moved_at {
-                // The end of a large frame leaves the socket's buffer unseen.
+                // The last bytes leave the socket's buffer unseen.
                 Some(moved_at) => moved_at.saturating_add(STALL_REPETITIONS),
                 None if was_late => LATE_REPETITIONS,
                 None => STALL_REPETITIONS,
@@ -162,7 +162,7 @@ impl LaneChecks {
         [self.late().collect(), self.stalled.keys().copied().collect()]
     }
 
-    /// Notes that the lane of a member's check has moved a large frame.
+    /// Notes that the lane of a member's check is moving.
     pub fn on_moved(&mut self, member: MemberNumber) {
         if let Some(check) = self.unanswered.get_mut(&member) {
             check.moved_at = Some(check.sent);

@@ -123,7 +123,7 @@ impl Membership {
         self.changed |= self.lane_checks.on_answer(now, member, serial);
     }
 
-    /// Notes that a lane whose check has no answer is moving large frames.
+    /// Notes that a lane whose check has no answer is moving.
     pub fn on_lane_moved(&mut self, member: MemberNumber) {
         self.lane_checks.on_moved(member);
     }

@@ -99,12 +99,14 @@ impl Coordinator<'_> {
         let reason = if is_late { FailureReason::SlotLocked } else { reason };
         let unmet = self.unmet_level(&job.request, token, &reason);
         let reason = reason.with_unmet_level(unmet);
+        // The client's node repeats such a request.
+        let is_final = !matches!(reason, FailureReason::ReplyNeedsRoom { .. });
         let response = match job.request.has_written {
             true => Response::PutReply(put_reply(Outcome::Unknown, (0, 1))),
             false => Response::Failure(reason),
         };
         self.core.metrics.unknowns += u64::from(job.request.has_written);
-        self.core.metrics.failures += u64::from(!job.request.has_written);
+        self.core.metrics.failures += u64::from(is_final && !job.request.has_written);
         self.respond(job.request.reply_to, token, response);
     }
 

@@ -314,12 +314,16 @@ impl Coordinator<'_> {
         let written_before = round.draft.deltas.len();
         // The overwrite is in the local copy already, and a replica has reported subkeys.
         let is_repeated = !job.has_begun && job.request.has_written && group.terms.options.routed;
+        let reply_bytes_max = job.request.reply_bytes_max.filter(|_| !job.has_begun);
         let Job { request, results, progress, has_deleted_expired, .. } = job;
         let mut execution =
             Execution::new(self.core, key, &request.commands, (now_ms, stable), &mut round.draft);
         let ended = (|| {
             if is_repeated && holds(Rule::OverwriteOnce) && execution.confirm_overwrite() {
                 return Ok(());
+            }
+            if let Some(bytes_max) = reply_bytes_max {
+                execution.check_reply_size(bytes_max)?;
             }
             match (&request.form, expired) {
                 (ReplyForm::Sweep(subtotals), _) if !subtotals.is_empty() => {
@@ -365,6 +369,9 @@ impl Coordinator<'_> {
                 }
                 .build(),
             ),
+            Stop::ReplyNeedsRoom(bytes) => {
+                Ending::Failed(literal::ReplyNeedsRoom { bytes }.build())
+            }
             Stop::OrderTooLarge => Ending::Failed(FailureReason::SortedSetTooLarge),
             Stop::Script(_) | Stop::Undeleted | Stop::Locked => {
                 unreachable!("only a serial request stops like this")

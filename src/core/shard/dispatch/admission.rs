@@ -148,10 +148,11 @@ impl Shard {
         let token = head.token;
         self.core.before_request(&request, token.slot());
         let keyed = request.keyed();
-        if let Some((keyed, commands)) = keyed.zip(request.commands())
-            && commands.span_slots(keyed.key)
+        if let Request::Operation(operation) = &request
+            && let Action::Commands(commands) = &operation.action
+            && commands.span_slots(&operation.key)
         {
-            return self.transactions.begin(&mut self.core, reply_to, keyed, commands);
+            return self.transactions.begin(&mut self.core, reply_to, operation, commands);
         }
         let is_replica = self.core.view.as_ref().is_some_and(|view| view.is_replica(token.slot()));
         match (reply_to, request.options()) {
@@ -357,10 +358,9 @@ impl Shard {
                         }
                         let deadline = core.now.elapsed + timeout;
                         let to = (reply_to, ReplyForm::Results);
-                        self.coordinator().begin_typed(
-                            TypedRequest::writing(to, write, commands, deadline),
-                            None,
-                        );
+                        let mut request = TypedRequest::writing(to, write, commands, deadline);
+                        request.reply_bytes_max = operation.reply_bytes_max;
+                        self.coordinator().begin_typed(request, None);
                     }
                 }
             }

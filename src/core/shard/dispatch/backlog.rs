@@ -5,7 +5,6 @@
 //! | forwarded from here | room in the lane to its coordinator; if it is large, in the window for that member |
 //! | coordinated here | memory, and room in the lane that will carry its reply |
 //! | a write that is coordinated here | also room in the lanes of a quorum |
-//! | a client's write that returns a large value | also room in the client buffers |
 //!
 //! Invariant: a request that waits has had no effect, and keeps its order with the others for its
 //! key. If it cannot wait any longer, it is refused as overloaded. Not here: the limits
@@ -18,7 +17,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{MemberNumber, Scope, Token};
 use ringdove_protocol::types::Subkey;
 use ringdove_protocol::wire::{
-    BatchedCommand, Command, Commands, FailureReason, Level, MessageRef, Options, SideEffect,
+    BatchedCommand, Commands, FailureReason, Level, MessageRef, Options, SideEffect,
 };
 
 use crate::shard::Shard;
@@ -69,9 +68,6 @@ struct Needs {
     bytes: u64,
     /// The bytes of the stored values that it may read, and of its changes to members.
     stored_bytes: u64,
-    /// The bytes of the values that it may return, if it is a write. Such a reply cannot be dropped and
-    /// made again later, as that of a read can.
-    returned_bytes: u64,
 }
 
 /// A limit that requests take in the order of their arrival.
@@ -162,10 +158,7 @@ impl Needs {
         let reads = !writes || commands.is_some();
         let read = if reads { stored_bytes(core, head.token, keyed.key, commands) } else { 0 };
         let changed = if writes { change_bytes(core, head.token, keyed.key, commands) } else { 0 };
-        let returns_values =
-            writes && commands.is_some_and(|it| it.commands.iter().any(returns_value));
         Some(Needs {
-            returned_bytes: if returns_values { read } else { 0 },
             reply_to,
             token: head.token,
             level: keyed.level,
@@ -200,12 +193,6 @@ impl Needs {
             || core.room.forwarded(self.token).iter().any(is_same_client)
     }
 
-    /// Whether the client buffers have room for the reply, or it can wait for that by itself.
-    fn fits_client_buffers(&self, core: &Core) -> bool {
-        let is_of_client = matches!(self.reply_to, ReplyTo::Client(_));
-        !(is_of_client && core.room.are_clients_full && self.returned_bytes >= LARGE_BYTES)
-    }
-
     /// The bytes that the request or its reply adds to a lane.
     fn lane_bytes(&self) -> u64 {
         let is_of_member = matches!(self.reply_to, ReplyTo::Member(..));
@@ -234,19 +221,6 @@ impl Needs {
         let has_room = |it: &MemberNumber| *it == view.me || lanes.can_send_soon(*it, self.bytes);
         up().filter(has_room).count() >= needed.min(reachable)
     }
-}
-
-/// Whether a command's result may have a value that [`stored_bytes`] counts.
-fn returns_value(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::Get { .. }
-            | Command::Set { get: true, .. }
-            | Command::SetIf { get: true, .. }
-            | Command::Lookup { contents: true, .. }
-            | Command::Script(_)
-            | Command::Eval { .. }
-    )
 }
 
 /// The bytes of the values that a request may read from the local replica.
@@ -297,12 +271,6 @@ impl Shard {
     #[inline]
     pub fn full_lanes(&mut self) -> &mut FullLanes {
         &mut self.core.room.lanes
-    }
-
-    /// Says whether unread replies take so much memory that no write may add a large one.
-    #[inline]
-    pub fn set_clients_full(&mut self, are_full: bool) {
-        self.core.room.are_clients_full = are_full;
     }
 
     /// The memory that the requests of this shard take, in bytes.
@@ -370,17 +338,8 @@ impl Shard {
             | MessageRef::Fetched(_) => return false,
         };
         let scope = options.scope();
-        let needs = Needs {
-            reply_to,
-            token,
-            level,
-            options,
-            scope,
-            writes,
-            bytes: 0,
-            stored_bytes: 0,
-            returned_bytes: 0,
-        };
+        let needs =
+            Needs { reply_to, token, level, options, scope, writes, bytes: 0, stored_bytes: 0 };
         self.has_room_for_small(&needs, needs.place(&self.core))
     }
 
@@ -403,7 +362,6 @@ impl Shard {
             writes: command.access.writes(),
             bytes: 0,
             stored_bytes: 0,
-            returned_bytes: 0,
         };
         // A batch does not say which client has sent a command, so any earlier request may be its own.
         self.core.room.forwarded(command.token).is_empty() && self.has_room_for_small(&needs, place)
@@ -451,12 +409,11 @@ impl Shard {
     fn take_room(&mut self, needs: &Needs, turn: &mut Option<Claim>) -> bool {
         // A request that waits for anything else must not hold up the other shards.
         let earlier_turn = turn.take();
-        if needs.would_overtake(&self.core) || !needs.fits_client_buffers(&self.core) {
+        if needs.would_overtake(&self.core) {
             return false;
         }
         let place = needs.place(&self.core);
-        let bytes =
-            needs.bytes + if place.is_none() { needs.stored_bytes } else { needs.returned_bytes };
+        let bytes = needs.bytes + if place.is_none() { needs.stored_bytes } else { 0 };
         let limit = if self.core.room.is_large(bytes) { Limit::Large(place) } else { Limit::Small };
         let is_unlimited = limit == Limit::Small && place.is_some();
         if !is_unlimited && self.backlog.exhausted.contains(&limit)

@@ -23,6 +23,7 @@ mod keys;
 mod lease;
 mod list;
 mod members;
+mod reply_size;
 mod sample;
 mod scratch;
 mod script;
@@ -67,6 +68,8 @@ pub(super) enum Stop {
     Unreadable(Dot),
     /// The commands are a transaction that would not fit into one batch. None has run.
     TooLarge,
+    /// The results would have about this many bytes, for which the client has no room. No command has run.
+    ReplyNeedsRoom(u32),
     /// The order of a sorted set would not fit into the node's memory.
     OrderTooLarge,
     /// A script of a serial request was abandoned.

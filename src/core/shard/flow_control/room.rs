@@ -116,8 +116,6 @@ pub(in crate::shard) struct Room<R> {
     /// `None` if only the limits of the shard's configuration apply.
     pub(in crate::shard) memory: Option<RequestMemory>,
     pub(in crate::shard) lanes: FullLanes,
-    /// Whether the client buffers have no room for the large reply of a write.
-    pub(in crate::shard) are_clients_full: bool,
     /// See [`RequestMemory::small_max`].
     pub(in crate::shard) small_max: u64,
     /// Whether the small requests may have reached that limit, as of the last admission.
@@ -142,7 +140,6 @@ impl<R> Default for Room<R> {
         Room {
             memory: None,
             lanes: FullLanes::default(),
-            are_clients_full: false,
             small_max: u64::MAX,
             is_crowded: false,
             waiting_keys: HashSet::default(),

@@ -358,7 +358,7 @@ impl Forwards {
                 self.waiting.restore(id, forward);
             }
             // The replica did nothing, for a reason that may not apply to another replica.
-            Response::Failure(failure) if is_node_specific(failure.code(), forward.options) => {
+            Response::Failure(failure) if is_node_specific(&failure, forward.options) => {
                 forward.failure = Some(failure);
                 self.try_next_replica(core, id, forward);
             }
@@ -628,8 +628,9 @@ fn forwarded_message(core: &Core, forward: &Forward) -> Request {
 }
 
 /// Whether a failure is caused by the state of one node, so that another replica may succeed.
-fn is_node_specific(code: FailureCode, options: Options) -> bool {
-    match code {
+fn is_node_specific(failure: &FailureReason, options: Options) -> bool {
+    match failure.code() {
+        _ if matches!(failure, FailureReason::ReplyNeedsRoom { .. }) => false,
         // Load must not give a key a second coordinator.
         FailureCode::Overloaded => !options.routed,
         FailureCode::NotReady

@@ -90,6 +90,8 @@ pub(in crate::shard) struct TypedRequest {
     pub(in crate::shard) deadline: Duration,
     /// Whether the request has had an effect, so that it can no longer be refused.
     pub(in crate::shard) has_written: bool,
+    /// See [`Operation::reply_bytes_max`].
+    pub(in crate::shard) reply_bytes_max: Option<u32>,
 }
 
 impl TypedRequest {
@@ -105,7 +107,16 @@ impl TypedRequest {
             Terms { read, write: None, options, is_read_and_write: false },
             Commands::new(commands, read, ""),
         );
-        TypedRequest { reply_to, form, key, terms, commands, deadline, has_written: false }
+        TypedRequest {
+            reply_to,
+            form,
+            key,
+            terms,
+            commands,
+            deadline,
+            has_written: false,
+            reply_bytes_max: None,
+        }
     }
 
     /// A request that writes under the terms of `write`.
@@ -122,7 +133,16 @@ impl TypedRequest {
         let is_overwrite = is_read_and_write && commands.commands.iter().any(replaces);
         let read = if is_overwrite && commands.read.is_one() { put.level } else { commands.read };
         let terms = Terms { read, write, options, is_read_and_write };
-        TypedRequest { reply_to, form, key: put.key, terms, commands, deadline, has_written: false }
+        TypedRequest {
+            reply_to,
+            form,
+            key: put.key,
+            terms,
+            commands,
+            deadline,
+            has_written: false,
+            reply_bytes_max: None,
+        }
     }
 
     /// An overwrite, which also removes the key's members and increments.
@@ -186,7 +206,8 @@ impl TypedRequest {
             ReplyForm::Results => Action::Commands(self.commands),
         };
         let (level, strict) = self.terms.write.unwrap_or_default();
-        let operation = Operation::new(self.key, action).with_level(level, strict);
+        let mut operation = Operation::new(self.key, action).with_level(level, strict);
+        operation.reply_bytes_max = self.reply_bytes_max;
         Some(Request::Operation(operation.with_options(self.terms.options)))
     }
 }

@@ -31,7 +31,8 @@ use rand::RngExt;
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
-    Attempt, Command, CommandResult, Commands, CommitStep, FailureReason, Keyed, Response, SlotPart,
+    Attempt, Command, CommandResult, Commands, CommitStep, FailureReason, Operation, Response,
+    SlotPart, literal,
 };
 
 use super::core::Core;
@@ -67,7 +68,7 @@ impl Transactions {
         &mut self,
         core: &mut Core,
         reply_to: ReplyTo,
-        Keyed { key, timeout_ms, .. }: Keyed<'_>,
+        &Operation { ref key, timeout_ms, reply_bytes_max, .. }: &Operation,
         commands: &Commands,
     ) {
         let token = Token::of(key);
@@ -82,6 +83,7 @@ impl Transactions {
             deadline: core.now.elapsed + core.config.timeout(timeout_ms),
             results: vec![CommandResult::Count(0); commands.commands.len()],
             answer_bytes: 0,
+            reply_bytes_max,
             template: Commands {
                 default_ttl_ms: commands.default_ttl_ms,
                 is_transaction: true,
@@ -182,6 +184,11 @@ impl Transactions {
             transaction.phase = Phase::PreparingOthers;
             (1..transaction.parts.len()).for_each(|part| self.prepare(core, id, transaction, part));
             return true;
+        }
+        let bytes = transaction.results.iter().map(CommandResult::data_size).sum::<usize>() as u32;
+        if transaction.reply_bytes_max.is_some_and(|bytes_max| bytes > bytes_max) {
+            let reason = literal::ReplyNeedsRoom { bytes }.build();
+            return self.abort(core, id, transaction, Abort::Refused(reason));
         }
         if !transaction.writes() && !holds(Rule::ReadsValidate) {
             self.unlock(core, transaction);

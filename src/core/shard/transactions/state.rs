@@ -55,6 +55,8 @@ pub(super) struct Transaction {
     pub(super) results: Vec<CommandResult>,
     /// The bytes of those results.
     pub(super) answer_bytes: usize,
+    /// The room that the client has for them, if it is limited.
+    pub(super) reply_bytes_max: Option<u32>,
     pub(super) attempt: Attempt,
     pub(super) phase: Phase,
     /// How many steps are not answered yet.
@@ -151,7 +153,7 @@ impl Transaction {
     }
 
     pub(super) fn refuse(&mut self, core: &mut Core, reason: FailureReason) {
-        core.metrics.failures += 1;
+        core.metrics.failures += u64::from(!matches!(reason, FailureReason::ReplyNeedsRoom { .. }));
         self.reply(core, Response::Failure(reason));
     }
 

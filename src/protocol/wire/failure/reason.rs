@@ -296,6 +296,13 @@ pub enum FailureReason {
     UnreadReplies,
     /// The node holds as many bytes of large HTTP bodies as it may.
     TooManyLargeBodies,
+    /// A write would return more than its client's node has room for. That node waits for the room and
+    /// repeats the write, so clients do not see this reason.
+    #[non_exhaustive]
+    ReplyNeedsRoom {
+        /// About the size of the reply.
+        bytes: u32,
+    },
     /// No replica is reachable, and the node has no room for further hints.
     #[non_exhaustive]
     HintsFull {
@@ -471,6 +478,7 @@ impl FailureReason {
             | Self::PlannerBusy
             | Self::UnreadReplies
             | Self::TooManyLargeBodies
+            | Self::ReplyNeedsRoom { .. }
             | Self::HintsFull { .. }
             | Self::DiskReadTimedOut => FailureCode::Overloaded,
             Self::DiskFailed { .. } => FailureCode::ReadOnly,

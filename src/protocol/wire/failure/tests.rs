@@ -90,6 +90,7 @@ fn examples() -> Vec<FailureReason> {
         PlannerBusy,
         UnreadReplies,
         TooManyLargeBodies,
+        ReplyNeedsRoom { bytes: 1 << 20 },
         HintsFull { bytes: 1 << 30 },
         DiskReadTimedOut,
         DiskFailed { cause: text("Input/output error") },

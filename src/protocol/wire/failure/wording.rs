@@ -393,6 +393,11 @@ impl FailureReason {
             Self::TooManyLargeBodies => {
                 full("this node holds too many large bodies", NOT_DONE, "try again later")
             }
+            Self::ReplyNeedsRoom { bytes } => full(
+                format!("this node has no room for a reply of {bytes} bytes"),
+                NOT_DONE,
+                "try again later",
+            ),
             Self::HintsFull { bytes } => full(
                 format!(
                     "no replica of the key is reachable, and this node's hints are full \

@@ -44,6 +44,11 @@ pub struct Operation {
     /// Like `read_by_policy`, for the write level and `strict`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub write_by_policy: bool,
+    /// The most bytes that commands which write may return. If they would return more, they are refused
+    /// before they have any effect. The client's node sets this, and repeats the operation when it has room.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reply_bytes_max: Option<u32>,
 }
 
 /// What an [`Operation`] does.
@@ -71,6 +76,7 @@ impl Operation {
             action,
             read_by_policy: false,
             write_by_policy: false,
+            reply_bytes_max: None,
         }
     }
 

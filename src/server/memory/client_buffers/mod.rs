@@ -30,7 +30,8 @@ use std::time::Instant;
 
 pub(in crate::server) use claim::{Claim, Usage};
 pub(in crate::server) use replies::{
-    ExpectedReply, LARGE_REPLY_BYTES, ReplyRoom, may_return_values, repeatable_bytes,
+    ExpectedReply, LARGE_REPLY_BYTES, ReplyRoom, limit_reply, may_return_values, needed_room,
+    repeatable_bytes,
 };
 pub(in crate::server) use share::{Account, Share};
 pub(in crate::server) use stall::{STALL_CHECK_INTERVAL, Stall};
@@ -155,14 +156,8 @@ impl ClientBuffers {
         self.is_crowded.load(Ordering::Relaxed)
     }
 
-    /// Whether so much could not be reserved beforehand that further writes with large replies must wait.
-    #[inline]
-    pub(in crate::server) fn is_overfull(&self) -> bool {
-        self.variable() > self.limit + self.limit / 4
-    }
-
     /// Whether memory that could not be reserved beforehand endangers the node. That is the memory
-    /// of published messages, and of the replies to writes.
+    /// of published messages, and of the short replies to writes.
     #[inline]
     pub(in crate::server) fn is_overrun(&self) -> bool {
         self.is_overrun.load(Ordering::Relaxed)

@@ -4,6 +4,9 @@
 //! the request had no effect, the reply is dropped. The front then reserves the size that it now
 //! knows, and repeats the request. So small reads reserve nothing, and waiting reads hold nothing.
 //!
+//! The reply to a write cannot be dropped. So a write says how much room it has, and its coordinator
+//! refuses it beforehand if that is too little. The front then goes on in the same way.
+//!
 //! Invariant: each entry of the table is removed, by the receiver of its reply or by its
 //! [`ExpectedReply`].
 
@@ -11,12 +14,15 @@ use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use ringdove_core::shard::event::{Origin, ReservedConnection};
-use ringdove_protocol::wire::{CommandResult, Request, Response};
+use ringdove_protocol::wire::{Action, CommandResult, FailureReason, Request, Response};
 
 use super::{Account, ClientBuffers, Share};
 
 /// A reply of more bytes than this needs room before it leaves the shard's driver.
 pub(in crate::server) const LARGE_REPLY_BYTES: usize = 16 << 10;
+
+/// The most bytes that a write returns without a reservation. All clients together may take that much.
+const UNRESERVED_REPLY_BYTES: usize = 32 << 10;
 
 pub(super) type Table = HashMap<Origin, ReplyRoom>;
 
@@ -44,6 +50,27 @@ pub(in crate::server) fn may_return_values(request: &Request) -> bool {
     match request {
         Request::Get(_) | Request::Operation(_) => true,
         Request::Put(_) | Request::Question(_) | Request::Cluster(_) => false,
+    }
+}
+
+/// Tells the coordinator of a write how much it may return, if `reserved` bytes of room await its reply.
+#[inline]
+pub(in crate::server) fn limit_reply(request: &mut Request, reserved: usize) {
+    if let Request::Operation(operation) = request
+        && let Action::Commands(commands) = &operation.action
+    {
+        // The next element of a list may be a little larger than the one that was measured.
+        let bytes = UNRESERVED_REPLY_BYTES.max(2 * reserved);
+        operation.reply_bytes_max = u32::try_from(bytes).ok().filter(|_| commands.writes());
+    }
+}
+
+/// The room that a write needs before it is repeated, if it was refused for the size of its reply.
+#[inline]
+pub(in crate::server) fn needed_room(reply: &Response) -> Option<usize> {
+    match reply {
+        Response::Failure(FailureReason::ReplyNeedsRoom { bytes, .. }) => Some(*bytes as usize),
+        _ => None,
     }
 }
 

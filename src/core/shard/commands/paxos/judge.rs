@@ -6,7 +6,7 @@ use ringdove_protocol::causality::{Actor, Delta, Value};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::types::EXPIRY_WRITER;
-use ringdove_protocol::wire::{Command, Commands, FailureReason, Level, literal};
+use ringdove_protocol::wire::{Command, CommandResult, Commands, FailureReason, Level, literal};
 
 use crate::expiry::background::removal_time;
 use crate::shard::commands::Coordinator;
@@ -159,12 +159,20 @@ impl Coordinator<'_> {
             Stop::Pause | Stop::Cold | Stop::Undeleted | Stop::Locked => None,
             Stop::Unreadable(dot) => Some(literal::CorruptValue { dot }.build()),
             Stop::TooLarge => Some(too_large.clone()),
+            Stop::ReplyNeedsRoom(_) => unreachable!("the results are measured below"),
             Stop::OrderTooLarge => Some(FailureReason::SortedSetTooLarge),
             Stop::Script(cause) => Some(literal::ScriptAbandoned { cause }.build()),
             Stop::Error(_) => unreachable!("the error of a command is its result"),
         })?;
         if draft.bytes() > self.decision_bytes_max() as u64 {
             return Err(Some(too_large));
+        }
+        if let Some(bytes_max) = job.request.reply_bytes_max.filter(|_| draft.deltas.len() > before)
+        {
+            let bytes = job.results.iter().map(CommandResult::data_size).sum::<usize>() as u32;
+            if bytes > bytes_max {
+                return Err(Some(literal::ReplyNeedsRoom { bytes }.build()));
+            }
         }
         if draft.deltas.len() > before && commands.commands.iter().any(Command::adds) {
             // The values are logged twice: in the proposal, and in the commit.
