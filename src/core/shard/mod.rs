@@ -115,6 +115,7 @@ pub use flow_control::load_shedding::Round;
 pub use flow_control::room::{BUSY_LANE_BYTES, FullLanes, RequestMemory};
 pub use flow_control::shared_limit::{Claim, SharedLimit};
 pub use hints::{DeclinedHints, HintLimits, HintMemory};
+pub use in_flight::gate::BlockingReads;
 pub use in_flight::send_buffer::{SendBuffer, To};
 pub use keys::{merge_pages, merge_sorted_pages};
 pub use memory::{Budget, CopyBudgets, Reservation, ShardMemory};

@@ -84,8 +84,9 @@ impl ActorVotes {
         }
         // Anti-entropy may have copied a part of a decision, and only its proposal has the rest.
         let proposed = core.actors_of_open_proposals();
+        let is_proposed = |actor| proposed.as_ref().is_none_or(|it| it.contains(&actor));
         let verdict = |actor| match verdict(core, hints, actor, strays.contains(&actor)) {
-            Verdict::MayList if proposed.contains(&actor) && holds(Rule::NoProposalsListed) => {
+            Verdict::MayList if is_proposed(actor) && holds(Rule::NoProposalsListed) => {
                 (actor, Verdict::NotYet)
             }
             verdict => (actor, verdict),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ringdove_protocol::causality::DotSet;
 use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::Subkey;
 use ringdove_protocol::wire::{
     Command, FailureCode, FailureReason, HistoryCommand, Level, Options, Outcome, Response, literal,
 };
@@ -72,7 +73,8 @@ impl Coordinator<'_> {
         let Some(mut group) = self.queue_group(id, group) else { return };
         // The requests of a disk that hangs must still time out, and not begin another attempt.
         let is_in_time = self.core.now.elapsed < group.deadline;
-        if std::mem::take(&mut group.awaits_disk) && self.core.gate.is_closed(token) && is_in_time {
+        let still_waits = std::mem::take(&mut group.awaits_disk) && self.core.gate.is_closed(token);
+        if is_in_time && (still_waits || self.awaits_disk(&group)) {
             return self.pause_group(id, group, STEP_PAUSE);
         }
         if !std::mem::take(&mut group.had).is_within(self.core.store.clock(slot)) {
@@ -118,6 +120,35 @@ impl Coordinator<'_> {
         if let Some(key) = to_stabilise {
             self.stabilise(token, &key);
         }
+    }
+
+    /// Has the entries read that a group's commands look up as they go, when they can no longer stop.
+    /// Returns whether the group must wait for that.
+    pub(super) fn awaits_disk(&mut self, group: &Group) -> bool {
+        let (core, token, slot) = (&mut *self.core, group.token, group.slot());
+        if core.awaits_key(token, &group.key) {
+            return true;
+        }
+        if core.retention(group.key.as_bytes()).is_some()
+            && core.awaits_key(token, &group.key.history())
+        {
+            return true;
+        }
+        let is_sweep =
+            group.jobs.front().is_some_and(|it| matches!(it.request.form, ReplyForm::Sweep(_)));
+        let collection = core.store.loaded_collection(token, &group.key);
+        let has_ttl_record = collection.is_some_and(|it| it.has_ttl_record());
+        // Expiry, and the delete of a counter, must know whether a serial operation is open.
+        let reads_marks = group.turn.is_some() || is_sweep || collection.is_some();
+        if has_ttl_record && core.awaits_key(token, &Subkey::ttl_record().key(&group.key)) {
+            return true;
+        }
+        reads_marks && core.awaits_entry(token, &Subkey::marks_of(slot))
+            || group.turn.is_some()
+                && group.key.is_tagged()
+                && [Subkey::intent_of(slot), Subkey::commit_records_of(slot)]
+                    .iter()
+                    .any(|key| core.awaits_entry(token, key))
     }
 
     /// Replicates what a round has written or relies on, or answers at once if that is nothing.
@@ -327,7 +358,7 @@ impl Coordinator<'_> {
             }
             match (&request.form, expired) {
                 (ReplyForm::Sweep(subtotals), _) if !subtotals.is_empty() => {
-                    execution.delete_void_subtotals(subtotals)
+                    execution.delete_void_subtotals(subtotals)?
                 }
                 (_, Expired::Delete) => execution.delete_expired(progress)?,
                 (_, Expired::Hide) => execution.hide_expired()?,

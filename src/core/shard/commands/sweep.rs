@@ -233,6 +233,11 @@ impl Coordinator<'_> {
         let most = self.state.sweeper.keys_per_step(self.core);
         let subtotals = self.core.store.void_subtotals(after.as_ref()).take(most);
         let subtotals = Vec::from_iter(subtotals.cloned());
+        let keys =
+            subtotals.iter().flat_map(|(token, key)| [key.clone(), Subkey::marks_of(token.slot())]);
+        if self.core.store.defers_keys(Scan::Sweeps, Vec::from_iter(keys).iter()) {
+            return Some(Cursor::VoidSubtotals(after));
+        }
         let mut last = None;
         for of_key in subtotals.chunk_by(|a, b| a.0 == b.0 && a.1.parts() == b.1.parts()) {
             let (token, first) = &of_key[0];

@@ -89,8 +89,9 @@ impl EntryCounts {
         };
         // The marks of a slot belong to no key.
         let Ok(key) = Key::new(stored.bucket(), stored.key()) else { return };
-        let subkeys = store.collection(Token::of(&key), &key);
-        if siblings.contains_key(&key) && subkeys.is_some_and(|it| it.members(DataType::String) > 0)
+        let subkeys = || store.collection(Token::of(&key), &key);
+        if siblings.contains_key(&key)
+            && subkeys().is_some_and(|it| it.members(DataType::String) > 0)
         {
             self.counters.entry(slot).or_default().insert(key);
         } else if let Some(counters) = self.counters.get_mut(&slot) {
@@ -109,6 +110,11 @@ impl EntryCounts {
     pub(in crate::shard) fn conflicts(&self, slot: Slot) -> u64 {
         let counters = self.counters.get(&slot).map_or(0, BTreeSet::len);
         self.siblings.get(&slot).map_or(0, |keys| keys.len().saturating_sub(counters) as u64)
+    }
+
+    /// Whether the local replica has several values of a key.
+    pub(in crate::shard) fn has_siblings(&self, slot: Slot, key: &Key) -> bool {
+        self.siblings.get(&slot).is_some_and(|keys| keys.contains_key(key))
     }
 
     /// The approximate memory of the listed keys.

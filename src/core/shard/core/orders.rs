@@ -103,7 +103,7 @@ impl Orders {
     /// longer worth its memory.
     pub(in crate::shard) fn note_stored_change(&mut self, key: &Key, store: &Store) {
         let Some((at, changed)) = self.mark(key) else { return };
-        let collection = store.collection(at.0, &at.1);
+        let collection = store.loaded_collection(at.0, &at.1);
         let members = collection.map_or(0, |it| it.members(DataType::SortedSet)) as usize;
         if changed > CHANGED_MIN.max(members / 4).min(members) {
             self.discard(&at);

@@ -6,20 +6,21 @@
 //! request's timeout.
 
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::ring::Token;
 use ringdove_protocol::types::{Subject, Subkey};
 use ringdove_protocol::wire::{
     Action, FailureReason, Frame, List, Payload, PeerMessage, Request, SideEffect,
 };
 
+use crate::shard::Shard;
 use crate::shard::anti_entropy::position;
 use crate::shard::core::Core;
 use crate::shard::event::Event;
 use crate::shard::in_flight::continuations::Ready;
-use crate::shard::in_flight::gate::{Held, HeldRequest, RequestStage};
+use crate::shard::in_flight::gate::{Attempt, BlockingReads, Held, HeldRequest, RequestStage};
 use crate::shard::keys::warm_list;
 use crate::shard::replies::ReplyTo;
-use crate::storage::{READS_PER_STEP, ReadTicket};
+use crate::storage::{ColdRows, READS_PER_STEP, ReadTicket};
 
 /// The rows that a member's message needs.
 enum Rows<'a> {
@@ -76,6 +77,13 @@ fn request_in(event: &mut Event) -> Option<(ReplyTo, &mut Request)> {
             | Payload::Wait(_) => None,
         },
         _ => None,
+    }
+}
+
+impl Shard {
+    /// How often the shard has blocked on a read, although its work could have waited at a gate.
+    pub fn unforeseen_reads(&self) -> BlockingReads {
+        self.core.blocking_reads().since(self.core.gate.allowed_reads)
     }
 }
 
@@ -201,6 +209,9 @@ impl Core {
         };
         let is_read = || request.spec().effect == SideEffect::None;
         let token = self.gate_of_key(key, members());
+        let is_renewal =
+            matches!(request, Request::Operation(it) if matches!(it.action, Action::Renew(_)));
+        let token = token.or_else(|| is_renewal.then(|| self.gate_of_siblings(key)).flatten());
         if token.is_some() || self.retention(key.as_bytes()).is_none() || is_read() {
             return token;
         }
@@ -229,6 +240,10 @@ impl Core {
                     true => self.gate_of_key(&batch.key.history(), versions),
                     false => token,
                 };
+            }
+            Payload::Peer(PeerMessage::Store(store)) if !store.delta.renewals.is_empty() => {
+                let token = self.gate_of_key(&store.key, std::iter::empty());
+                return token.or_else(|| self.gate_of_siblings(&store.key));
             }
             Payload::Peer(message) => rows_of(message),
             Payload::Response(_)
@@ -272,6 +287,16 @@ impl Core {
         self.close_gate(token, tickets).or(is_behind.then_some(token))
     }
 
+    /// The token for which the renewal of a loaded key must wait. It is passed on to the siblings that
+    /// keep the TTL, and only their values tell which do.
+    fn gate_of_siblings(&mut self, key: &Key) -> Option<Token> {
+        let token = Token::of(key);
+        let has_siblings = self.local_entry(token.slot(), key).values().len() > 1;
+        let tickets =
+            if has_siblings && self.may_hold() { self.store.warm_entry(key) } else { Vec::new() };
+        self.close_gate(token, tickets)
+    }
+
     /// Begins the reads that these keys or subkeys need, up to the limit of one step.
     fn warm_other_keys(&mut self, keys: impl Iterator<Item = Key>) -> Vec<ReadTicket> {
         let mut tickets = Vec::new();
@@ -285,23 +310,76 @@ impl Core {
         tickets
     }
 
-    /// The token for which a turn in a slot must wait, if its marks are not in memory.
-    pub(in crate::shard) fn gate_of_marks(&mut self, slot: Slot) -> Option<Token> {
-        if !self.store.has_index_on_disk() {
-            return None;
+    /// Whether the commands that wait at the gate of `token` must do so until a key has been read. They
+    /// may have passed no gate, as those of expiry, or the key may have been evicted since.
+    #[inline]
+    pub(in crate::shard) fn awaits_key(&mut self, token: Token, key: &Key) -> bool {
+        let rows = self.store.cold_key(Token::of(key), key);
+        !rows.is_empty() && self.awaits_rows(token, rows)
+    }
+
+    /// The same for the entry of a subkey, and for its values.
+    pub(in crate::shard) fn awaits_entry(&mut self, token: Token, key: &Key) -> bool {
+        let own = Token::of(key);
+        if self.awaits_key(token, key) {
+            return true;
         }
-        let key = Subkey::marks_of(slot);
-        let token = Token::of(&key);
-        let mut tickets = self.load_or_warm(token, &key);
-        if tickets.is_empty() && self.marked.contains_key(&slot) {
-            let entry = self.local_entry(slot, &key);
-            tickets.extend(entry.values().iter().filter_map(|(_, it)| self.store.warm_value(*it)));
+        let mut attempt = Attempt::default();
+        for &(dot, pointer) in self.local_entry(own.slot(), key).values() {
+            if self.gate.may_wait_for(token, dot)
+                && let Some(ticket) = self.store.warm_value(pointer)
+            {
+                self.gate.close_for(token, ticket);
+                attempt.values.insert(dot);
+                attempt.reads += 1;
+            }
         }
-        self.close_gate(token, tickets)
+        self.gate.note_attempt(token, attempt)
+    }
+
+    fn awaits_rows(&mut self, token: Token, rows: Vec<ColdRows>) -> bool {
+        let mut attempt = Attempt::default();
+        self.warm_rows_for(token, rows, &mut attempt);
+        self.gate.note_attempt(token, attempt)
+    }
+
+    /// Adds rows to an attempt of the commands that wait at `token`. Returns whether it waits for any of them.
+    pub(in crate::shard) fn warm_rows_for(
+        &mut self,
+        token: Token,
+        cold: Vec<ColdRows>,
+        attempt: &mut Attempt,
+    ) -> bool {
+        let mut is_awaited = false;
+        for rows in cold {
+            if !attempt.rows.contains(&rows)
+                && self.gate.may_wait_for_rows(token, &rows)
+                && let Some(ticket) = self.store.warm_rows(&rows)
+            {
+                self.gate.close_for(token, ticket);
+                attempt.reads += 1;
+                attempt.rows.insert(rows.clone());
+            }
+            is_awaited |= attempt.rows.contains(&rows);
+        }
+        is_awaited
+    }
+
+    /// Runs work that cannot wait at a gate. The shard's README lists all that does so.
+    pub(in crate::shard) fn allow_blocking<R>(&mut self, work: impl FnOnce(&mut Self) -> R) -> R {
+        let unforeseen = self.blocking_reads().since(self.gate.allowed_reads);
+        let result = work(self);
+        self.gate.allowed_reads = self.blocking_reads().since(unforeseen);
+        result
+    }
+
+    fn blocking_reads(&self) -> BlockingReads {
+        let rows = self.store.index_stats().blocking_reads;
+        BlockingReads { rows, values: self.store.blocking_reads() - rows }
     }
 
     /// Loads a key, unless its rows are not in the page cache. Returns the reads that bring them there.
-    fn load_or_warm(&mut self, token: Token, key: &Key) -> Vec<ReadTicket> {
+    pub(in crate::shard) fn load_or_warm(&mut self, token: Token, key: &Key) -> Vec<ReadTicket> {
         if self.store.load_at_once(token, key.as_bytes()) {
             return Vec::new();
         }

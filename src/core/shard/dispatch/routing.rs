@@ -115,6 +115,7 @@ impl Shard {
         match held {
             Held::Group(id) => self.coordinator().on_gate_open(id),
             Held::Turn(slot) => self.coordinator().start_queued(slot),
+            Held::Watch(token, id) => self.on_watched_key_loaded((token, id)),
             Held::List(id) => self.lists.on_gate_open(&mut self.core, &self.hints, id),
             Held::Request(id) | Held::Admitted(id) => self.core.release_request(id),
             Held::Frame(event) => self.core.gate.released.push_back(event),
@@ -623,6 +624,7 @@ impl Shard {
             + self.reconnect.len()
             + self.backlog.len()
             + self.batches.len()
+            + self.watches.awaiting_disk
             + transactions;
         let bytes = self.puts.fast.bytes()
             + self.gets.fast.bytes()

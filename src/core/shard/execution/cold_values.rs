@@ -9,12 +9,13 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use ringdove_protocol::causality::{Dot, Value};
+use ringdove_protocol::causality::{Dot, Entry, Value};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::{DataType, Section, Subkey};
 use ringdove_protocol::wire::Command;
 
 use super::{Execution, Stop};
+use crate::shard::commands::write_rules::clears_members;
 use crate::shard::in_flight::gate::Attempt;
 use crate::storage::{StoreError, ValuePointer};
 
@@ -42,12 +43,24 @@ pub(super) struct Done {
 /// The type of the members that a command names, if it reads their values.
 fn type_read(command: &Command) -> Option<DataType> {
     match *command {
-        Command::Get { .. } | Command::Set { get: true, .. } => Some(DataType::String),
+        Command::Get { .. } | Command::Set { get: true, .. } | Command::Read { .. } => {
+            Some(DataType::String)
+        }
         Command::Increment { data_type, .. }
         | Command::Lookup { data_type, contents: true, .. }
         | Command::Put { data_type: data_type @ DataType::SortedSet, .. } => Some(data_type),
         _ => None,
     }
+}
+
+/// Whether a command reads the values of members that it does not name.
+fn is_whole_read(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Scan { contents: true, .. }
+            | Command::Fields { contents: true, .. }
+            | Command::Sample { contents: true, .. }
+    )
 }
 
 /// The cells whose values a command reads by name.
@@ -109,28 +122,62 @@ impl Execution<'_> {
         if !self.core.store.is_partly_cached(self.token, from.as_bytes()) || !self.can_restart() {
             return false;
         }
-        let mut is_awaited = false;
-        for rows in self.core.store.cold_subkeys(self.token, from.as_bytes(), subkeys) {
-            if !attempt.rows.contains(&rows)
-                && self.core.gate.may_wait_for_rows(self.gate_token, &rows)
-                && let Some(ticket) = self.core.store.warm_rows(&rows)
-            {
-                self.core.gate.close_for(self.gate_token, ticket);
-                attempt.reads += 1;
-                attempt.rows.insert(rows.clone());
-            }
-            is_awaited |= attempt.rows.contains(&rows);
-        }
-        is_awaited
+        let cold = self.core.store.cold_subkeys(self.token, from.as_bytes(), subkeys);
+        self.core.warm_rows_for(self.gate_token, cold, attempt)
     }
 
     /// Stops if an attempt has begun any read.
     pub(super) fn end_attempt(&mut self, attempt: Attempt) -> Result<(), Stop> {
-        if attempt.reads == 0 {
+        if self.core.gate.note_attempt(self.gate_token, attempt) { Err(Stop::Cold) } else { Ok(()) }
+    }
+
+    /// Stops unless the rows of a member that no command names are in memory.
+    pub(super) fn await_cell(&mut self, data_type: DataType, member: &[u8]) -> Result<(), Stop> {
+        if !self.core.store.is_partly_cached(self.token, self.key.as_bytes()) {
             return Ok(());
         }
-        self.core.gate.note_attempt(self.gate_token, attempt);
-        Err(Stop::Cold)
+        self.await_key(&Subkey::member(data_type, member).key(self.key))
+    }
+
+    /// Ends the step of a pass that has written, if the next value is not in the page cache. The next step
+    /// can then wait for it.
+    pub(super) fn pause_if_cold(&mut self, entry: &Entry<ValuePointer>) -> Result<(), Stop> {
+        let is_cold =
+            |(_, pointer): &(Dot, ValuePointer)| self.core.store.read_at_once(*pointer).is_none();
+        let has_written =
+            matches!(self.restart, Restart::Before(deltas) if self.draft.deltas.len() > deltas);
+        if has_written && { entry.values().iter() }.any(is_cold) {
+            Err(Stop::Pause)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Stops unless another key, or a subkey, can be loaded at once.
+    pub(super) fn await_key(&mut self, key: &Key) -> Result<(), Stop> {
+        match self.can_restart() && self.core.awaits_key(self.gate_token, key) {
+            true => Err(Stop::Cold),
+            false => Ok(()),
+        }
+    }
+
+    /// Stops unless the values are in the page cache that a delete of these entries reads: those of
+    /// subtotals and of siblings, and any others that `is_read` names.
+    pub(super) fn await_values_to_delete(
+        &mut self,
+        entries: &[(Key, Entry<ValuePointer>)],
+        is_read: impl Fn(Dot) -> bool,
+    ) -> Result<(), Stop> {
+        if !self.can_restart() {
+            return Ok(());
+        }
+        let mut values = Vec::new();
+        for (key, entry) in entries {
+            let is_subtotal = Subkey::of(key).is_some_and(|it| it.subtotal.is_some());
+            let reads_all = is_subtotal || entry.values().len() > 1;
+            values.extend(entry.values().iter().filter(|(dot, _)| reads_all || is_read(*dot)));
+        }
+        self.wait_for(values)
     }
 
     /// Stops unless the values of these members are in the page cache.
@@ -152,6 +199,14 @@ impl Execution<'_> {
         let commands = &self.request.commands[self.done.commands..];
         let has_several = commands.len() > 1 || commands.iter().any(|it| it.weight() > 1);
         if has_several && commands.iter().any(Command::writes) {
+            // A pass over the key cannot stop either, once an earlier command has written.
+            let reads_all = commands.iter().any(is_whole_read);
+            if reads_all || commands.iter().any(clears_members) {
+                let first = Subkey::position(self.key, Section::TtlRecord, 0);
+                self.await_rows(&first)?;
+                let entries = self.entries_from(None, self.core.config.members_per_step);
+                self.await_values_to_delete(&entries, |_| reads_all)?;
+            }
             self.wait_for(self.named_values())?;
         }
         Ok(())

@@ -276,7 +276,8 @@ impl Execution<'_> {
 
     /// Deletes those of these subtotals that are still void, and that no other replica can
     /// continue.
-    pub(in crate::shard) fn delete_void_subtotals(&mut self, keys: &[Key]) {
+    pub(in crate::shard) fn delete_void_subtotals(&mut self, keys: &[Key]) -> Result<(), Stop> {
+        keys.iter().try_for_each(|key| self.await_key(key))?;
         for key in keys {
             let (subkey, entry) =
                 (Subkey::of(key).expect("the subkey of a subtotal"), self.entry(key));
@@ -286,5 +287,6 @@ impl Execution<'_> {
                 self.delete_entry(key, &entry);
             }
         }
+        Ok(())
     }
 }

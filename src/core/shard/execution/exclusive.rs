@@ -68,6 +68,7 @@ impl Execution<'_> {
         for command in commands {
             if let Command::UseKey(name) = command {
                 key = self.other_key(name);
+                self.await_key(&key)?;
             }
             if !results.is_empty() && !self.with_key(&key, |it| it.has_room_for_answer_of(command))
             {

@@ -25,6 +25,11 @@ use crate::shard::local_replica::written::written_with;
 use crate::shard::local_replica::{is_number, may_be_number};
 use crate::storage::ValuePointer;
 
+/// Whether it matters when a value was written, which the index does not know.
+fn needs_stamp(ttl_records: &TtlRecords, dot: Dot, now_ms: u64) -> bool {
+    ttl_records.0.iter().any(|it| it.has_ended(now_ms) && !it.seen.contains(dot))
+}
+
 impl Execution<'_> {
     /// The key of the TTL record's entry, and its values.
     pub(super) fn stored_ttl_records(&mut self) -> Result<(Key, Vec<(Dot, Value)>), Stop> {
@@ -127,15 +132,9 @@ impl Execution<'_> {
         ttl_records: &TtlRecords,
     ) -> Result<Vec<(Dot, Option<u64>)>, Stop> {
         let subkey = Subkey::of(key).expect("a subkey");
-        // Only then does it matter when the value was written, which the index does not know.
-        let needs_stamp = |it: &Self, dot| {
-            subkey.is_live(dot)
-                && ttl_records
-                    .0
-                    .iter()
-                    .any(|one| one.has_ended(it.now_ms) && !one.seen.contains(dot))
-        };
-        let read = self.read(key, entry, needs_stamp)?;
+        let is_read =
+            |it: &Self, dot| subkey.is_live(dot) && needs_stamp(ttl_records, dot, it.now_ms);
+        let read = self.read(key, entry, is_read)?;
         let deadline = |dot: Dot| {
             let meta = read.iter().find(|(other, _)| *other == dot).map(|(_, value)| &value.meta);
             (dot, ttl_records.deadline_of(dot, meta, self.expires(key, dot)))
@@ -144,7 +143,11 @@ impl Execution<'_> {
     }
 
     /// Up to `limit` entries of members and subtotals, from a subkey on.
-    fn entries_from(&self, from: Option<&Key>, limit: usize) -> Vec<(Key, Entry<ValuePointer>)> {
+    pub(super) fn entries_from(
+        &self,
+        from: Option<&Key>,
+        limit: usize,
+    ) -> Vec<(Key, Entry<ValuePointer>)> {
         let first = Subkey::position(self.key, Section::TtlRecord, u64::MAX);
         let entries = self.subkeys(from.unwrap_or(&first));
         entries.take(limit).map(|(key, entry)| (key.into_owned(), entry)).collect()
@@ -185,6 +188,13 @@ impl Execution<'_> {
 
     fn delete_expired_from(&mut self, progress: &mut Progress) -> Result<(), Stop> {
         let mut last_deadline = None;
+        // The plain values and the TTL records are read after the first delete.
+        if self.collection().is_some_and(|it| it.has_ttl_record()) {
+            self.stored_ttl_records()?;
+        }
+        let plain = [(self.key.clone(), self.entry(self.key))];
+        let is_read = |dot| plain[0].1.value(dot).is_some_and(|it| may_be_number(*it));
+        self.await_values_to_delete(&plain, is_read)?;
         if let Some(ttl_records) = self.ttl_records_if_due()? {
             if progress.cursor.is_some() {
                 self.shorten_step();
@@ -192,7 +202,10 @@ impl Execution<'_> {
             let first = || Subkey::position(self.key, Section::TtlRecord, 0);
             self.await_rows(&progress.cursor.clone().unwrap_or_else(first))?;
             // One entry more than there are steps, so that the loop pauses unless it is the end.
-            for stored in self.entries_from(progress.cursor.as_ref(), self.steps + 1) {
+            let entries = self.entries_from(progress.cursor.as_ref(), self.steps + 1);
+            let now_ms = self.now_ms;
+            self.await_values_to_delete(&entries, |dot| needs_stamp(&ttl_records, dot, now_ms))?;
+            for stored in entries {
                 let (key, entry) = &stored;
                 progress.cursor = Some(key.clone());
                 self.step(0)?;

@@ -63,6 +63,11 @@ impl Execution<'_> {
             .clone()
             .unwrap_or_else(|| Subkey::position(self.key, Section::TtlRecord, 0));
         self.await_rows(&from)?;
+        // Only the subtotals of counters are read, and a set has none.
+        if self.collection().is_some_and(|it| it.members(DataType::Set) < it.entries()) {
+            let entries = self.entries_from(Some(&from), 2 * self.steps);
+            self.await_values_to_delete(&entries, |_| false)?;
+        }
         progress.cursor = None;
         // One cell more than there are steps, so that the loop pauses unless it is the end.
         for cell in Vec::from_iter(self.cells_from(&from).take(self.steps + 1)) {

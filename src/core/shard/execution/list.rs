@@ -96,6 +96,7 @@ impl Execution<'_> {
         if !self.is_list() {
             return self.data_type().map_or(Ok(0..0), |it| Err(CommandError::WrongType(it).into()));
         }
+        self.await_cell(HEAD, b"")?;
         let head = self.content(HEAD, b"")?.and_then(|it| it.score()).unwrap_or_default();
         let first = head.get() as i64;
         Ok(first..first.saturating_add_unsigned(self.member_count(ELEMENTS)))
@@ -104,6 +105,7 @@ impl Execution<'_> {
     /// The element at a position. It is missing only if a majority of the replicas has lost data.
     fn element(&mut self, position: i64) -> Result<Option<Bytes>, Stop> {
         self.step(0)?;
+        self.await_cell(ELEMENTS, &field(position))?;
         Ok(self.content(ELEMENTS, &field(position))?.map(Content::into_bytes))
     }
 
@@ -114,6 +116,7 @@ impl Execution<'_> {
         content: &Content,
     ) -> Result<(), Stop> {
         self.step(content.size())?;
+        self.await_cell(data_type, member)?;
         let deadline = self.deadline_for_write()?;
         let stored = self.stored_cell(data_type, member);
         let context = self.context_of(&stored.key, &stored.entry);
@@ -130,6 +133,7 @@ impl Execution<'_> {
     }
 
     fn copy_element(&mut self, from: i64, to: i64) -> Result<(), Stop> {
+        self.await_cell(ELEMENTS, &field(from))?;
         let element = self.content(ELEMENTS, &field(from))?;
         element.map_or(Ok(()), |it| self.write_element(to, it.into_bytes()))
     }

@@ -55,6 +55,7 @@ impl Execution<'_> {
         adds: bool,
         run: impl FnOnce(&mut Execution<'_>) -> Result<R, Stop>,
     ) -> Result<R, Stop> {
+        self.await_key(key)?;
         self.with_key(key, |it| {
             if key.is_serial() {
                 it.remove_expired(adds)?;

@@ -274,5 +274,5 @@ fn state_of_gap(core: &mut Core, gap: Gap) -> Gap {
 fn has_conflict(core: &Core, bytes: &[u8]) -> bool {
     let slot = Token::of_bytes(bytes).slot();
     core.entry_counts.conflicts(slot) > 0
-        && core.local_entry(slot, &Key::unchecked(Bytes::copy_from_slice(bytes))).values().len() > 1
+        && core.entry_counts.has_siblings(slot, &Key::unchecked(Bytes::copy_from_slice(bytes)))
 }

@@ -485,7 +485,7 @@ impl Hints {
             }
             self.end_request(request, delivery.to);
             if !core.is_fenced(slot, &key, &delta, StoreReason::Hint) {
-                core.apply(slot, &key, delta);
+                core.allow_blocking(|core| core.apply(slot, &key, delta));
             }
             // No fsync is awaited. The log keeps its order, so the removal of the hint cannot
             // become durable before the delta.

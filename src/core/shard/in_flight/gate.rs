@@ -31,6 +31,8 @@ pub(in crate::shard) enum Held {
     Group(u64),
     /// The next turn of the serial operations in this slot.
     Turn(Slot),
+    /// The next read of the watched key with this token and ID.
+    Watch(Token, u64),
     /// The shard's own part of the page of keys with this ID.
     List(u64),
     /// The request with this ID in [`Gate::requests`].
@@ -102,6 +104,23 @@ struct Warmed {
     seed: Option<u64>,
 }
 
+/// Counts of the reads for which a shard's thread has waited.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct BlockingReads {
+    /// Those of the index.
+    pub rows: u64,
+    /// Those of the log.
+    pub values: u64,
+}
+
+impl BlockingReads {
+    /// The reads that an earlier count did not have.
+    #[must_use]
+    pub fn since(self, earlier: Self) -> Self {
+        BlockingReads { rows: self.rows - earlier.rows, values: self.values - earlier.values }
+    }
+}
+
 /// The work that waits for the disk, by token.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Gate {
@@ -113,6 +132,8 @@ pub(in crate::shard) struct Gate {
     pub(in crate::shard) released: VecDeque<Box<Event>>,
     /// Whether the next frame is one of those, and so must not wait again.
     pub(in crate::shard) has_waited: bool,
+    /// The blocking reads of the work that cannot wait here.
+    pub(in crate::shard) allowed_reads: BlockingReads,
 }
 
 impl Gate {
@@ -168,25 +189,33 @@ impl Gate {
         released
     }
 
-    /// Whether commands may still wait for a value. They never do so twice, because some file
-    /// systems cannot tell that it is cached.
+    /// Whether commands may still wait for a value. Once it has been read they never do so again, because
+    /// some file systems cannot tell that it is cached. Until then, other commands on the key may need it too.
     pub(in crate::shard) fn may_wait_for(&self, token: Token, value: Dot) -> bool {
         let warmed = self.warmed.get(&token);
-        warmed.is_none_or(|it| it.attempts < ATTEMPTS_MAX && !it.values.contains(&value))
+        warmed.is_none_or(|it| {
+            it.attempts < ATTEMPTS_MAX && (!it.values.contains(&value) || self.is_closed(token))
+        })
     }
 
     /// The same for rows of the index.
     pub(in crate::shard) fn may_wait_for_rows(&self, token: Token, rows: &ColdRows) -> bool {
         let warmed = self.warmed.get(&token);
-        warmed.is_none_or(|it| it.attempts < ATTEMPTS_MAX && !it.rows.contains(rows))
+        warmed.is_none_or(|it| {
+            it.attempts < ATTEMPTS_MAX && (!it.rows.contains(rows) || self.is_closed(token))
+        })
     }
 
-    /// Records that commands wait for the reads of an attempt, and will then begin again.
-    pub(in crate::shard) fn note_attempt(&mut self, token: Token, attempt: Attempt) {
+    /// Returns whether an attempt has begun any read. Its commands then wait, and begin again.
+    pub(in crate::shard) fn note_attempt(&mut self, token: Token, attempt: Attempt) -> bool {
+        if attempt.reads == 0 {
+            return false;
+        }
         let warmed = self.warmed.entry(token).or_default();
         warmed.attempts += u32::from(!attempt.is_full());
         warmed.values.extend(attempt.values);
         warmed.rows.extend(attempt.rows);
+        true
     }
 
     /// Keeps the seed of a random choice for the next attempt.

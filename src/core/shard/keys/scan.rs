@@ -152,7 +152,8 @@ fn without_expired(core: &mut Core, list: &List, mut listed: Listed) -> Listed {
     for ListedSlot { slot, keys, .. } in &mut listed.slots {
         keys.retain(|(key, _)| {
             let now_ms = judging_time(core, list, *slot, key.is_serial());
-            !key.is_subkey() || !has_expired(core, &key.parent(), now_ms)
+            !key.is_subkey()
+                || !core.allow_blocking(|core| has_expired(core, &key.parent(), now_ms))
         });
     }
     listed

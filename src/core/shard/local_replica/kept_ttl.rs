@@ -51,7 +51,9 @@ impl Core {
                     &value.meta
                 }
                 Body::Kept(pointer) if !changes.is_empty() => {
-                    let Ok(value) = self.store.read_now(*pointer) else { continue };
+                    let Ok(value) = self.allow_blocking(|it| it.store.read_now(*pointer)) else {
+                        continue;
+                    };
                     stored = value.meta;
                     &stored
                 }
@@ -71,7 +73,8 @@ impl Core {
         let counts = |dot: Dot| !value.context.contains(dot) && !before.renewals().renews(dot);
         let siblings = before.values().iter().filter(|(dot, _)| counts(*dot));
         let kept = |(dot, pointer): &(Dot, ValuePointer)| {
-            TtlChange::kept_by(*dot, &self.store.read_now(*pointer).ok()?.meta, value)
+            let sibling = self.allow_blocking(|it| it.store.read_now(*pointer)).ok()?;
+            TtlChange::kept_by(*dot, &sibling.meta, value)
         };
         siblings.filter_map(kept).collect()
     }

@@ -79,7 +79,8 @@ impl Core {
         }
         let records = self.local_entry(token.slot(), &Subkey::ttl_record().key(key));
         !records.values().iter().all(|(_, pointer)| {
-            self.store.read_now(*pointer).is_ok_and(|it| TtlRecord::renewal_in(&it).is_some())
+            let record = self.allow_blocking(|it| it.store.read_now(*pointer));
+            record.is_ok_and(|it| TtlRecord::renewal_in(&it).is_some())
         })
     }
 

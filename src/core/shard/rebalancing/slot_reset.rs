@@ -66,7 +66,7 @@ fn values_of(
 
 /// The renewals of a slot as deltas, except those in which the renewal or its value is left out.
 fn renewals_of(
-    core: &Core,
+    core: &mut Core,
     slot: Slot,
     is_left_out: impl Fn(Dot) -> bool,
 ) -> Vec<(Key, Delta<Value>)> {
@@ -76,7 +76,7 @@ fn renewals_of(
         let left: Renewals = entry.renewals().all().iter().filter(is_left).cloned().collect();
         (!left.is_empty()).then(|| (key, Delta::renew(left)))
     };
-    core.store.walk(slot, None).filter_map(of_key).collect()
+    core.allow_blocking(|core| core.store.walk(slot, None).filter_map(of_key).collect())
 }
 
 /// Applies an original delta again, as if it had been in flight all the time.
@@ -133,7 +133,7 @@ impl Shard {
         let is_listed = |dot: Dot| listed.contains(&dot.actor);
         // The index does not tell which renewals are new. Old ones do no harm: they are like late
         // deltas.
-        written.extend(slots.iter().flat_map(|slot| renewals_of(&self.core, *slot, is_listed)));
+        written.extend(slots.iter().flat_map(|slot| renewals_of(&mut self.core, *slot, is_listed)));
         // Perhaps no other replica has the values that arrived since this process began.
         let new = |dot, pointer| self.core.store.is_new(pointer) && !is_listed(dot);
         let values = slots.iter().flat_map(|slot| values_of(&self.core, *slot, new)).collect();
@@ -229,7 +229,7 @@ impl Shard {
         let values = values_of(&self.core, slot, |dot, _| !is_left_out(dot));
         let pointers = values.iter().flat_map(|(_, _, values)| values);
         let bytes = pointers.map(|(_, pointer)| u64::from(pointer.len)).sum();
-        let written = renewals_of(&self.core, slot, is_left_out);
+        let written = renewals_of(&mut self.core, slot, is_left_out);
         self.anti_entropy.reset_slot(&mut self.core, &mut self.gets, slot);
         self.replay(Replay { written, values });
         bytes

@@ -16,6 +16,8 @@ use ringdove_protocol::wire::{Attempt, CommitStep, Intent, Response};
 
 use super::steps::{Sender, Step, Steps, is_done};
 use crate::shard::core::Core;
+use crate::shard::flow_control::room::RETRY_INTERVAL;
+use crate::storage::Scan;
 
 /// What has been there for this long has been left. Each further replica waits that much longer.
 const LEFT_AFTER: Duration = Duration::from_secs(2);
@@ -56,6 +58,12 @@ impl Sweep {
     pub(super) fn step(&mut self, core: &mut Core, steps: &mut Steps) {
         let now = core.now.elapsed;
         if self.next_deadline(core).is_none_or(|due| due > now) {
+            return;
+        }
+        let keys_of = |slot: &Slot| [Subkey::intent_of(*slot), Subkey::commit_records_of(*slot)];
+        let keys = Vec::from_iter(core.in_transactions.iter().flat_map(keys_of));
+        if core.store.defers_values(Scan::Intents, &keys) {
+            self.next = now + RETRY_INTERVAL;
             return;
         }
         self.next = now + SWEEP_INTERVAL;

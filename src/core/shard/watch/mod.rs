@@ -105,6 +105,8 @@ pub(super) struct Watches {
     keys: BTreeMap<(Token, u64), WatchedKey>,
     rechecks: BTreeSet<(Duration, (Token, u64))>,
     queue: VecDeque<(Token, u64)>,
+    /// How many keys have left the queue, and wait for the disk before they are read.
+    pub(in crate::shard) awaiting_disk: usize,
     /// The reads in flight: the token of each, by the ID of its key.
     reads: BTreeMap<u64, Token>,
 }

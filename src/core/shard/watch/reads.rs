@@ -16,8 +16,10 @@ use ringdove_protocol::wire::{
 use super::{Activity, WatchedKey, Watcher};
 use crate::shard::Shard;
 use crate::shard::in_flight::fault::scheduling_fault;
+use crate::shard::in_flight::gate::Held;
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
 use crate::shard::replies::ReplyTo;
+use crate::storage::READS_PER_STEP;
 
 /// The most reads of watched keys in flight.
 const READS_MAX: usize = 256;
@@ -45,11 +47,29 @@ impl Shard {
     }
 
     fn begin_queued_reads(&mut self) {
+        let mut held = 0;
         while self.watches.reads.len() < READS_MAX
+            && held < READS_PER_STEP
             && let Some(at) = self.watches.queue.pop_front()
         {
-            self.begin_read(at);
+            let Some(key) = self.watches.keys.get(&at) else { continue };
+            let tickets = self.core.load_or_warm(at.0, &key.terms.key);
+            match self.core.close_gate(at.0, tickets) {
+                Some(token) => {
+                    self.core.gate.hold(token, Held::Watch(token, at.1));
+                    held += 1;
+                    self.watches.awaiting_disk += 1;
+                }
+                None => self.begin_read(at),
+            }
         }
+    }
+
+    /// Reads a key that has waited for the disk.
+    pub(in crate::shard) fn on_watched_key_loaded(&mut self, at: (Token, u64)) {
+        self.watches.awaiting_disk -= 1;
+        self.begin_read(at);
+        self.begin_queued_reads();
     }
 
     fn begin_read(&mut self, at: (Token, u64)) {

@@ -33,6 +33,12 @@ pub struct ColdRows {
     len: u32,
 }
 
+/// Where the loading of a key begins to read.
+fn first_rows(token: Token, key: &Key) -> Span {
+    let first = if key.is_history() { Subkey::first_position(key) } else { Key::FIRST };
+    Span::of_token(token, first.as_bytes())
+}
+
 impl Store {
     /// Brings the entries of a request's key into the cache, unless that needs the disk. Returns
     /// whether it has. `key` is the bytes of a key or a subkey.
@@ -65,8 +71,22 @@ impl Store {
     /// Begins to read the first rows of a key that [`Store::load_at_once`] could not load.
     pub fn warm_key(&mut self, token: Token, key: &Key) -> Vec<ReadTicket> {
         self.index.stored.iter_mut().for_each(|it| it.stats.get_mut().misses += 1);
-        let first = if key.is_history() { Subkey::first_position(key) } else { Key::FIRST };
-        self.warm(&Span::of_token(token, first.as_bytes()), KEY_BYTES)
+        self.warm(&first_rows(token, key), KEY_BYTES)
+    }
+
+    /// Loads a key or a subkey, or else returns the rows that this would have to wait for.
+    #[inline]
+    pub fn cold_key(&mut self, token: Token, key: &Key) -> Vec<ColdRows> {
+        let is_loaded = !self.index.needs_loading(token.slot(), token, key.as_bytes())
+            || self.index.try_load(token, key.as_bytes(), false).is_ok();
+        if is_loaded {
+            return Vec::new();
+        }
+        let mut rows = self.cold_rows(&first_rows(token, key), KEY_BYTES);
+        if key.is_subkey() && self.is_partly_cached(token, key.as_bytes()) {
+            rows.extend(self.cold_subkeys(token, key.as_bytes(), 1));
+        }
+        rows
     }
 
     /// Begins to read the rows at these subkeys of a large key, unless they are in the page cache.

@@ -9,7 +9,7 @@ use ringdove_protocol::ring::{Slot, Token};
 use super::Store;
 use crate::storage::files::names::file_name;
 use crate::storage::index::stored::Span;
-use crate::storage::{DiskRead, Position, ReadTicket, ValuePointer};
+use crate::storage::{DiskRead, Position, READS_PER_STEP, ReadTicket, ValuePointer};
 
 /// One step of a scan stays within this many bytes of each run. If they are not cached, more is read, so
 /// that the following steps need not wait.
@@ -44,6 +44,10 @@ pub enum Scan {
     Residues,
     /// The search for actor IDs to retire.
     Actors,
+    /// The search for serial operations that were left unfinished.
+    Marks,
+    /// The same for transactions across slots.
+    Intents,
     /// The pruning of history.
     History,
 }
@@ -130,6 +134,32 @@ impl Store {
             }
         }
         self.defers_spans(scan, spans)
+    }
+
+    /// The same for a step that also reads the values of these keys.
+    pub fn defers_values(&mut self, scan: Scan, keys: &[Key]) -> bool {
+        self.defers(scan, |store| {
+            let mut tickets = Vec::new();
+            for key in keys {
+                if tickets.len() >= READS_PER_STEP {
+                    break;
+                }
+                tickets.extend(store.warm_entry(key));
+            }
+            tickets
+        })
+    }
+
+    /// Begins to read the entry of a key or subkey, or else its values, unless they are in memory.
+    pub fn warm_entry(&mut self, key: &Key) -> Vec<ReadTicket> {
+        let token = Token::of(key);
+        let rows = self.cold_key(token, key);
+        let tickets = Vec::from_iter(rows.iter().filter_map(|it| self.warm_rows(it)));
+        if !tickets.is_empty() {
+            return tickets;
+        }
+        let entry = self.entry(token.slot(), key).unwrap_or_default();
+        entry.values().iter().filter_map(|(_, pointer)| self.warm_value(*pointer)).collect()
     }
 
     fn defers_spans(&mut self, scan: Scan, spans: Vec<Span>) -> bool {

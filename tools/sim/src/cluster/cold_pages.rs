@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use ringdove_core::shard::BlockingReads;
+
 use crate::cluster::Cluster;
 
 /// The least time between two evictions.
@@ -35,9 +37,9 @@ impl Cluster {
         }
     }
 
-    /// Notes that a shard has waited for this many reads in one step. The checkers' own reads do not count.
-    pub(crate) fn check_blocking_reads(&mut self, node: usize, shard: usize, count: u64) {
-        if count > 0 && self.mix.forbids_blocking_reads() {
+    /// Notes the reads for which a shard has waited in one step. The checkers' own reads do not count.
+    pub(crate) fn check_blocking_reads(&mut self, node: usize, shard: usize, reads: BlockingReads) {
+        if self.mix.forbids(reads) {
             self.violate(
                 "blocking",
                 format!("shard {shard} of n{} has waited for a read", node + 1),

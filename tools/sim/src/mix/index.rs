@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use ringdove_core::shard::BlockingReads;
 use ringdove_core::storage::{IndexOptions, Options};
 
 use super::{Fault, Mix};
@@ -53,16 +54,18 @@ impl Mix {
             job: rng.pick(&[(100, 1_000), (1_000, 20_000), (10_000, 500_000)]),
             has_cold_pages: !has_damage && rng.chance(0.5),
         });
+        // A shard that has this many reads in flight blocks on purpose.
+        if self.index.is_some_and(|it| it.has_cold_pages) {
+            self.config.loads_max = self.config.loads_max.max(4_096);
+        }
     }
 
-    /// Whether a shard that waits for a read fails the history. The shard's README lists the work that
-    /// may still do so.
-    pub(crate) fn forbids_blocking_reads(&self) -> bool {
-        let is_plain = self.commands.is_none()
-            && self.bank.is_none()
-            && self.watches.is_none()
-            && self.workload.renewals == 0.0;
-        is_plain && self.index.is_some_and(|it| it.has_cold_pages)
+    /// Whether a shard that has waited for these reads fails the history. The shard's README says when
+    /// commands may still wait for a row.
+    pub(crate) fn forbids(&self, reads: BlockingReads) -> bool {
+        let has_commands = self.commands.is_some() || self.bank.is_some();
+        self.index.is_some_and(|it| it.has_cold_pages)
+            && (reads.values > 0 || reads.rows > 0 && !has_commands)
     }
 
     /// Whether nodes are killed in this run.

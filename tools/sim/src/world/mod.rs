@@ -363,10 +363,10 @@ impl World {
         let Some(process) = &mut self.cluster.nodes[node].process else { return };
         let mut effects = std::mem::take(&mut self.effects);
         let stepped = &mut process.shards[shard].shard;
-        let blocking_before = stepped.store().blocking_reads();
+        let blocking_before = stepped.unforeseen_reads();
         let is_view = matches!(event, Event::View(_));
         stepped.step(now, event, &mut effects);
-        let blocking_reads = stepped.store().blocking_reads() - blocking_before;
+        let blocking_reads = stepped.unforeseen_reads().since(blocking_before);
         if self.cluster.mix.workload.renewals > 0.0 {
             let stepped = (&process.shards[shard].shard, &effects[..]);
             let found = self.cluster.observer.renewals.after_step(

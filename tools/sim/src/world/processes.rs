@@ -151,9 +151,9 @@ impl World {
     pub(crate) fn flush(&mut self, node: usize, shard: usize) {
         let Some(process) = &mut self.cluster.nodes[node].process else { return };
         let running = &mut process.shards[shard];
-        let blocking_before = running.shard.store().blocking_reads();
+        let blocking_before = running.shard.unforeseen_reads();
         let flushed = running.shard.flush();
-        let blocking_reads = running.shard.store().blocking_reads() - blocking_before;
+        let blocking_reads = running.shard.unforeseen_reads().since(blocking_before);
         // An append that found no space is retried only after a while.
         running.flush_due = running.shard.store().append_blocked().is_some();
         if running.flush_due {

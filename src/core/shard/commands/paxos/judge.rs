@@ -130,6 +130,9 @@ impl Coordinator<'_> {
         if job.request.deadline <= self.core.now.elapsed {
             return Err(Some(NO_TURN));
         }
+        if self.core.awaits_key(group.token, &job.request.key) {
+            return Err(None);
+        }
         let too_large = self.too_large();
         let (slot, commands, before) = (group.slot(), &job.request.commands, draft.deltas.len());
         let epoch = self.core.replica_set_epoch(slot);

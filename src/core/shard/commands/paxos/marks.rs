@@ -15,9 +15,11 @@ use ringdove_protocol::wire::{FailureReason, Level, Mark, Options, WriteBatch, l
 
 use crate::shard::commands::{Coordinator, State};
 use crate::shard::core::Core;
+use crate::shard::flow_control::room::RETRY_INTERVAL;
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
+use crate::storage::Scan;
 
 /// Marks that have not changed for this long have been left by their coordinator.
 const LEFT_AFTER: Duration = Duration::from_secs(2);
@@ -49,8 +51,13 @@ impl Core {
         Ok(marks)
     }
 
-    /// The actors whose dots are in a local proposal for a turn that the local copy lacks.
-    pub(in crate::shard) fn actors_of_open_proposals(&mut self) -> BTreeSet<Actor> {
+    /// The actors whose dots are in a local proposal for a turn that the local copy lacks. `None` if that
+    /// cannot be told without the disk. Such marks are old, and a sweep will soon have removed them.
+    pub(in crate::shard) fn actors_of_open_proposals(&mut self) -> Option<BTreeSet<Actor>> {
+        let keys = Vec::from_iter(self.marked.keys().map(|slot| Subkey::marks_of(*slot)));
+        if keys.iter().any(|key| !self.store.warm_entry(key).is_empty()) {
+            return None;
+        }
         let mut actors = BTreeSet::new();
         for slot in Vec::from_iter(self.marked.keys().copied()) {
             let last = self.last_turn(slot);
@@ -59,7 +66,7 @@ impl Core {
             let dots = marks.filter(|mark| mark.turn > last).filter_map(|mark| mark.first_dot());
             actors.extend(dots.map(|dot| dot.actor));
         }
-        actors
+        Some(actors)
     }
 
     /// Adds a mark to the local copy, and returns its delta.
@@ -118,7 +125,13 @@ impl Coordinator<'_> {
             **changed + left_after <= now && !self.state.queues.contains_key(*slot)
         };
         let left = self.core.marked.iter().filter(is_left).map(|(slot, _)| *slot);
-        for slot in Vec::from_iter(left.take(SWEPT_SLOTS_MAX)) {
+        let left = Vec::from_iter(left.take(SWEPT_SLOTS_MAX));
+        let keys = Vec::from_iter(left.iter().map(|slot| Subkey::marks_of(*slot)));
+        if self.core.store.defers_values(Scan::Marks, &keys) {
+            self.state.next_sweep_of_marks = now + RETRY_INTERVAL;
+            return;
+        }
+        for slot in left {
             // The other slots come first the next time.
             self.core.marked.insert(slot, now);
             let marks = self.core.marks(slot);

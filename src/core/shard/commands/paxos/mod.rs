@@ -99,13 +99,11 @@ impl Coordinator<'_> {
             return;
         };
         match self.state.groups.take(id) {
-            Some(mut group) if group.stage == Stage::Queued => {
-                // It waits only once, because some file systems cannot tell what is cached.
-                let has_waited = std::mem::take(&mut group.awaits_disk);
-                let token = if has_waited { None } else { self.core.gate_of_marks(slot) };
-                let Some(token) = token else { return self.begin_turn(id, group) };
-                group.awaits_disk = true;
-                self.core.gate.hold(token, Held::Turn(slot));
+            Some(group) if group.stage == Stage::Queued => {
+                if !self.awaits_disk(&group) {
+                    return self.begin_turn(id, group);
+                }
+                self.core.gate.hold(group.token, Held::Turn(slot));
                 self.state.groups.restore(id, group);
             }
             Some(group) => self.state.groups.restore(id, group),

@@ -12,6 +12,7 @@ use ringdove_protocol::types::{Subject, VersionName};
 use ringdove_protocol::wire::{HistoryError, VersionPlace};
 
 use crate::shard::execution::{Execution, Stop};
+use crate::shard::in_flight::gate::Attempt;
 use crate::storage::ValuePointer;
 
 /// The most rows that are taken from the index at a time.
@@ -143,6 +144,14 @@ impl Execution<'_> {
         })
     }
 
+    /// Stops unless the next rows of a history are in memory.
+    pub(super) fn await_history(&mut self, from: &Key) -> Result<(), Stop> {
+        self.await_key(from)?;
+        let mut attempt = Attempt::default();
+        self.warm_rows(from, 2 * ROWS_MAX, &mut attempt);
+        self.end_attempt(attempt)
+    }
+
     /// The first version from a position on, whatever its subject.
     pub(super) fn first_row(&self, from: &Key) -> Option<Row> {
         self.rows_from(from).next()
@@ -180,6 +189,7 @@ impl Execution<'_> {
         count: impl Fn(Dot) -> bool,
     ) -> Result<(), Stop> {
         loop {
+            self.await_history(&join.next)?;
             let rows = self.rows_of(&join.subject, &join.next);
             if rows.is_empty() {
                 return Ok(());

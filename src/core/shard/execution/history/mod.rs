@@ -16,6 +16,7 @@ mod sweep;
 
 use ringdove_protocol::ring::CLOCK_SKEW_MAX_MS;
 use ringdove_protocol::rules::{Rule, holds};
+use ringdove_protocol::types::Subject;
 use ringdove_protocol::wire::{
     CommandError, CommandResult, HistoryCommand, HistoryError, HistoryResult, RevertOutcome,
     literal,
@@ -54,6 +55,7 @@ impl Execution<'_> {
             HistoryCommand::Purge | HistoryCommand::Sweep => {}
         }
         let history = self.key.history();
+        self.await_history(&Subject::PURGES.position(&history, u64::MAX))?;
         match (command, self.purged_at(&history)) {
             (HistoryCommand::Past { at: time, .. }, Some(at)) if *time < at => {
                 return Err(HistoryError::Purged { at }.into());

@@ -169,6 +169,7 @@ impl Execution<'_> {
             for (dot, pointer) in entry.values() {
                 if !self.core.has_version(history, &subject, *dot) {
                     self.step(pointer.len as usize)?;
+                    self.pause_if_cold(&entry)?;
                     // A version takes more room than a delete may use up.
                     if self.core.check_disk(pointer.len.into(), true).is_err()
                         || !self.core.may_backfill(self.token.slot())
@@ -215,6 +216,7 @@ impl Execution<'_> {
                     )
             });
         loop {
+            self.await_history(&sweeping.next)?;
             let rows = self.rows_of(&series.subject, &sweeping.next);
             if rows.is_empty() {
                 return Ok(());
@@ -247,6 +249,9 @@ impl Execution<'_> {
         let is_live = self.is_live_write(&row.name);
         let goes = (is_covered || is_orphan && is_settled) && !is_live || is_expired;
         let is_read = !goes && (is_settled || !series.read.covered.contains(dot));
+        if is_read {
+            self.pause_if_cold(&row.entry)?;
+        }
         let value = if is_read { self.read_metadata(&row)? } else { None };
         if !row.name.is_marker && !is_live && holds(Rule::MarkerLast) {
             series.idle_markers.retain(|at| !series.read.all[*at].1.meta.context.contains(dot));
