@@ -182,7 +182,9 @@ impl AntiEntropy {
     /// Whether a further request may be sent now. If only time stands in the way, a timer is set.
     fn may_request(&mut self, core: &mut Core) -> bool {
         let now = core.now.elapsed;
+        let pause = core.copy_pauses_until();
         let flow = &mut core.copying;
+        flow.window.is_beside_clients = flow.duty_cycle.has_clients;
         let limit = if flow.rate.free_at > now {
             self.held_until = Some(flow.rate.free_at);
             CopyLimit::Setting
@@ -192,6 +194,10 @@ impl AntiEntropy {
         } else if flow.disk.is_full() || core.store.is_near_headroom() && flow.window.requests() > 0
         {
             CopyLimit::Disk
+        } else if pause.is_some() && flow.window.has_room() {
+            // This is no limit to report: on a slow link the pauses cost nothing.
+            self.held_until = pause;
+            return false;
         } else {
             return flow.window.has_room();
         };

@@ -308,6 +308,12 @@ impl Core {
         self.view.as_ref()?.ring.copy_rate.map(|rate| (rate / u64::from(self.config.shards)).max(1))
     }
 
+    /// Until when pages and hints must wait, so that clients get the processors.
+    pub(super) fn copy_pauses_until(&mut self) -> Option<Duration> {
+        let Metrics { fast, batched, puts, gets, .. } = self.metrics;
+        self.copying.duty_cycle.pauses_until(self.now.elapsed, fast + batched + puts + gets)
+    }
+
     /// Charges bytes to the cluster's copy rate, or refunds them.
     pub(super) fn charge_copy_rate(&mut self, bytes: i64) {
         let rate = self.copy_rate();

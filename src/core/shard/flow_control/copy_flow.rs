@@ -1,7 +1,7 @@
 //! The limits on the data that a shard copies from its peers, and the record of how that goes.
 //!
 //! The `window` protects all that lies between a request and its answer. The limits here cover the
-//! rest: the operator's rate, and this node's disk, which no page waits for.
+//! rest: the operator's rate, this node's disk, which no page waits for, and the clients' share of the processors.
 //!
 //! Invariant: each limit only delays the next request. Not here: what is copied (`anti_entropy`).
 
@@ -42,6 +42,48 @@ const BUSY_SHARE: f64 = 0.6;
 
 /// A source is named as the limit if it takes this share of the time of all requests.
 const SLOW_SOURCE_SHARE: f64 = 0.75;
+
+/// A shard is serving clients if it has handled this many of their frames in this time.
+const CLIENT_FRAMES_MIN: u64 = 50;
+const CLIENT_SAMPLE_TIME: Duration = Duration::from_millis(200);
+
+/// Beside clients, data is requested only at the beginning of each period.
+const BURST_TIME: Duration = Duration::from_millis(1);
+const BURST_PERIOD: Duration = Duration::from_millis(4);
+
+/// Leaves the processors to clients for a part of the time.
+///
+/// Where no link or disk limits a copy, it keeps a thread busy at both ends, and each request of a client
+/// waits for that. The pauses are too short to matter on a slow or distant link.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct DutyCycle {
+    /// The count of clients' frames at the last sample, and the time of that.
+    frames: u64,
+    sampled_at: Duration,
+    pub(in crate::shard) has_clients: bool,
+    burst_began: Duration,
+}
+
+impl DutyCycle {
+    /// Until when a copy must pause, if it must. `frames` counts all that the shard has done for clients.
+    pub(in crate::shard) fn pauses_until(
+        &mut self,
+        now: Duration,
+        frames: u64,
+    ) -> Option<Duration> {
+        if now >= self.sampled_at + CLIENT_SAMPLE_TIME {
+            let samples = (now - self.sampled_at).div_duration_f64(CLIENT_SAMPLE_TIME);
+            self.has_clients = (frames - self.frames) as f64 / samples >= CLIENT_FRAMES_MIN as f64;
+            self.frames = frames;
+            self.sampled_at = now;
+        }
+        if now >= self.burst_began + BURST_PERIOD {
+            self.burst_began = now;
+        }
+        let pauses = self.has_clients && now >= self.burst_began + BURST_TIME;
+        pauses.then(|| self.burst_began + BURST_PERIOD)
+    }
+}
 
 /// Spaces bytes out so that they keep to a rate.
 #[derive(Debug, Default)]
@@ -253,6 +295,7 @@ pub(in crate::shard) struct CopyFlow {
     pub(in crate::shard) rate: RateLimit,
     pub(in crate::shard) disk: DiskBacklog,
     pub(in crate::shard) meter: Meter,
+    pub(in crate::shard) duty_cycle: DutyCycle,
     /// Runs ahead of the time while hints arrive faster than [`HINT_BACKLOG_BYTES`] a second.
     hints: RateLimit,
     /// This shard's part of that rate.
@@ -273,6 +316,7 @@ impl CopyFlow {
                 fastest: Duration::MAX,
             },
             meter: Meter::default(),
+            duty_cycle: DutyCycle::default(),
             hints: RateLimit::default(),
             hint_backlog_bytes: (HINT_BACKLOG_BYTES / u64::from(shards)).max(1),
         }
@@ -294,6 +338,24 @@ impl CopyFlow {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_copy_pauses_only_while_clients_are_served() {
+        let mut cycle = DutyCycle::default();
+        let mut frames = 0;
+        let mut open_share = |second: u32, frames_per_second: u64| {
+            let is_open = |tick: &u32| {
+                frames += frames_per_second;
+                let now = SECOND * second + SECOND * *tick / 10_000;
+                cycle.pauses_until(now, frames / 10_000).is_none()
+            };
+            // The first half of the second is for the load to be noticed.
+            (0..10_000).filter(is_open).filter(|tick| *tick >= 5_000).count() * 100 / 5_000
+        };
+        assert_eq!(open_share(0, 10), 100);
+        assert_eq!(open_share(1, 5_000), 25);
+        assert_eq!(open_share(2, 0), 100);
+    }
 
     #[test]
     fn the_rate_is_that_of_the_last_ten_seconds() {

@@ -30,6 +30,8 @@ const BYTES_MAX: u64 = 16 << 20;
 
 /// The queueing delay that is aimed at is this plus half the base, up to the maximum.
 const TARGET_MIN: Duration = Duration::from_millis(8);
+/// What takes the place of [`TARGET_MIN`] while clients wait in the same queues.
+const TARGET_BESIDE_CLIENTS: Duration = Duration::from_millis(1);
 const TARGET_MAX: Duration = Duration::from_millis(100);
 
 /// The share of the way to the right size that the window goes in one round trip.
@@ -121,6 +123,8 @@ pub(in crate::shard) struct Window {
     next_probe: Duration,
     /// Whether it aims at half the delay, and so leaves a shared bottleneck to other copies.
     pub(in crate::shard) gives_way: bool,
+    /// Whether the shard is serving clients, so that the queue must be short.
+    pub(in crate::shard) is_beside_clients: bool,
 }
 
 impl Window {
@@ -138,6 +142,7 @@ impl Window {
             probes_left: 0,
             next_probe: Duration::ZERO,
             gives_way: false,
+            is_beside_clients: false,
         }
     }
 
@@ -319,8 +324,8 @@ impl Window {
                 * (path.base * ROUND_TRIPS_PER_PROBE).as_secs().clamp(2, 16).next_power_of_two();
             self.next_probe = now + Duration::from_millis(period_ms - wall_ms % period_ms);
         } else {
-            let target =
-                (TARGET_MIN + path.base / 2).min(TARGET_MAX) / (1 + u32::from(self.gives_way));
+            let least = if self.is_beside_clients { TARGET_BESIDE_CLIENTS } else { TARGET_MIN };
+            let target = (least + path.base / 2).min(TARGET_MAX) / (1 + u32::from(self.gives_way));
             let ratio = (path.base + target).div_duration_f64(delay).min(growth_max);
             let change = GAIN * (ratio - 1.0) * request.bytes.min(self.size) as f64;
             self.size =

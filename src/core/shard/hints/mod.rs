@@ -357,12 +357,14 @@ impl Hints {
         }
         let most = core.config.hints_in_flight_max;
         let now = core.now.elapsed;
+        let pause = core.copy_pauses_until();
         for _ in 0..most.min(HINTS_PER_STEP) {
             let (window, rate) = self
                 .flows
                 .entry(member)
                 .or_insert_with(|| (Window::new(core.config.shards), RateLimit::default()));
-            let free_at = rate.free_at;
+            window.is_beside_clients = core.copying.duty_cycle.has_clients;
+            let free_at = rate.free_at.max(pause.unwrap_or_default());
             if free_at > now {
                 return self.back_off(member, free_at);
             }
