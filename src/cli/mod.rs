@@ -70,6 +70,12 @@ pub fn main() -> ExitCode {
         }
     };
     logging::init(&cli.command);
+    #[cfg(target_os = "linux")]
+    if runs_nodes && let Err(error) = process::allocator::purge_in_background() {
+        log::warn!(
+            "the thread that returns free memory cannot start, so requests may wait for that: {error}"
+        );
+    }
     // These run programs of the user: a command, or an editor.
     #[cfg(target_os = "linux")]
     if matches!(cli.command, Command::Lease(_) | Command::Siblings(_)) {

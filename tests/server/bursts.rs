@@ -151,6 +151,43 @@ fn pops_of_large_elements_wait_while_earlier_replies_are_unread() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
+fn a_pop_that_waits_for_room_takes_nothing_once_its_client_has_gone() {
+    let cluster = start_with_memory(&[1], 256 * MIB, None);
+    let in_queue = || {
+        let mut redis = Redis::to(cluster.addrs[0]);
+        redis.send_raw(&encoded(&["RD.BUCKET", "serial:jobs"].map(Vec::from)));
+        assert_eq!(redis.reply(), Reply::bulk("serial:jobs"));
+        redis
+    };
+    let mut producer = in_queue();
+    producer.send_raw(&encoded(&[b"RPUSH".to_vec(), b"jobs".to_vec(), value(0, 3 * MIB)]));
+    assert_eq!(producer.reply(), Reply::Number(1));
+    let mut writer = Redis::to(cluster.addrs[0]);
+    writer.send_raw(&encoded(&set(0, 8 * MIB)));
+    writer.reply();
+    // These never read, so they hold all room until the node disconnects them.
+    let holders = Vec::from_iter((0..12).map(|_| {
+        let mut redis = Redis::to(cluster.addrs[0]);
+        redis.send_raw(&encoded(&["GET", "key-0"].map(Vec::from)));
+        redis
+    }));
+    let buffers = || metric(&cluster, 0, "ringdove_memory_used_bytes{part=\"client_buffers\"}");
+    eventually("the buffers are full", || {
+        (buffers() >= 24 * MIB as u64).then_some(()).ok_or(String::new())
+    });
+    let mut consumer = in_queue();
+    consumer.send_raw(&encoded(&["BLPOP", "jobs", "0"].map(Vec::from)));
+    drop(consumer);
+    // The node has seen that close when it answers a later request.
+    producer.send_raw(&encoded(&["LLEN", "jobs"].map(Vec::from)));
+    assert_eq!(producer.reply(), Reply::Number(1));
+    drop(holders);
+    producer.send_raw(&encoded(&["LPOP", "jobs"].map(Vec::from)));
+    assert!(producer.reply() == Reply::Bulk(value(0, 3 * MIB)), "the element is lost");
+}
+
+#[test]
 fn the_largest_value_gets_through_small_nodes_with_many_shards() {
     let cluster = start_with_memory(&[16, 1], 256 * MIB, None);
     // At the first node, a shard's share of the memory for requests is 2 MiB. It gets a copy of each

@@ -2,9 +2,10 @@
 //!
 //! Invariant: the command of `lease run` inherits none of these settings.
 
-use std::env;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::time::Duration;
+use std::{env, io, thread};
 
 use nix::sys::prctl::{get_thp_disable, set_thp_disable};
 use rustix::process::{Resource, getrlimit};
@@ -15,6 +16,8 @@ use crate::server::available_memory;
 const SMALL_NODE_BYTES: u64 = 1 << 30;
 /// The largest free block that the allocator of a small node keeps.
 const KEPT_BLOCK_KIB_MAX: std::ffi::c_long = 1_024;
+/// The stack of the thread that purges. Stacks count against `ulimit -d`.
+const PURGE_STACK_BYTES: usize = 128 << 10;
 
 /// The variables with which mimalloc reserves little at a time, and makes only the used part
 /// writable.
@@ -52,6 +55,29 @@ pub(crate) fn fit_small_node() {
         let option = mimalloc::sys::mi_option_arena_purge_immediate_size;
         mimalloc::option_set(option, KEPT_BLOCK_KIB_MAX);
     }
+}
+
+/// Starts a thread that returns free memory to the system.
+///
+/// Otherwise the next thread that allocates does so, once mimalloc's delay is over. After a large delete,
+/// that stops a shard for 100 ms or more.
+pub(crate) fn purge_in_background() -> io::Result<()> {
+    let option = |name| u64::try_from(mimalloc::option_get(name)).unwrap_or(0);
+    let delay_ms = option(mimalloc::sys::mi_option_purge_delay)
+        .saturating_mul(option(mimalloc::sys::mi_option_arena_purge_mult));
+    // The environment has asked for no purging, or for purging at once.
+    if delay_ms == 0 {
+        return Ok(());
+    }
+    let interval = Duration::from_millis(delay_ms) / 4 * 3;
+    let purge = move || {
+        loop {
+            thread::sleep(interval);
+            mimalloc::collect(true);
+        }
+    };
+    let builder = thread::Builder::new().name("allocator".to_owned()).stack_size(PURGE_STACK_BYTES);
+    builder.spawn(purge).map(drop)
 }
 
 /// Removes the variables of [`fit_memory_limits`] from the environment of a user's program.

@@ -395,6 +395,11 @@ impl Session {
         self.settings.is_closing = true;
     }
 
+    /// Whether the client has closed its side.
+    pub fn has_hung_up(&self) -> bool {
+        self.settings.is_closing
+    }
+
     /// Whether a command in flight would stop deleting keys if it knew that the client has gone.
     pub fn deletes_in_pages(&self) -> bool {
         self.settings.deletes_in_pages && self.has_commands()

@@ -5,6 +5,8 @@
 //! in flight meanwhile, so a Redis command keeps its place among those of its connection. Not here:
 //! the replies of HTTP clients (`http`).
 
+use std::time::Duration;
+
 use ringdove_core::shard::event::{BatchOrigin, Event, Origin};
 use ringdove_protocol::wire::{
     BatchedReply, CommandBatch, FailureReason, Frame, KeyAccess, ReplyBatch, ReplyBatchBuilder,
@@ -12,7 +14,7 @@ use ringdove_protocol::wire::{
 };
 
 use super::client_room::CLIENT_KEEP_BYTES;
-use super::connection::{Connection, Role};
+use super::connection::Role;
 use super::driver::Driver;
 use super::load_shedding::NATIVE_WAIT_MAX;
 use super::room_queue::IfFull;
@@ -20,7 +22,6 @@ use crate::server::memory::client_buffers::{
     Account, LARGE_REPLY_BYTES, ReplyRoom, SMALL_CLIENT_BYTES, Share, limit_reply, needed_room,
     repeatable_bytes,
 };
-use crate::server::queues::inbox::frame_of;
 use crate::server::requests::validation::validate;
 
 /// A reply of at most this many bytes never waits, because it is no larger than its request's state.
@@ -171,21 +172,22 @@ impl Driver {
         }
     }
 
-    /// Refuses the writes of a native client that have waited for room for so long that their timeouts
-    /// could end while they run. Returns whether other requests still wait.
+    /// Refuses the writes that wait for room although their client may no longer get the reply: it has
+    /// closed its side, or its timeout could end while they run. Returns whether other requests still wait.
     pub(super) fn refuse_late_writes(&mut self, at: usize) -> bool {
         let connection = self.sockets.connections.id(at);
-        let Some(Connection { role: Role::Client(in_flight), .. }) =
-            self.sockets.connections.get_mut(at)
-        else {
-            return false;
+        let Some(client) = self.sockets.connections.get_mut(at) else { return false };
+        let wait_max = match &client.role {
+            Role::Client(_) => Some(NATIVE_WAIT_MAX * self.context.timeout_factor),
+            Role::Redis(redis) => redis.session.has_hung_up().then_some(Duration::ZERO),
+            Role::Lane(_) => None,
         };
-        let wait_max = NATIVE_WAIT_MAX * self.context.timeout_factor;
-        let late = in_flight.take_late_writes(self.now.elapsed, wait_max);
+        let Some(in_flight) = client.in_flight_mut() else { return false };
+        let late = wait_max.map(|most| in_flight.take_late_writes(self.now.elapsed, most));
         let has_others = in_flight.repeatable.has_postponed();
-        for request in late {
+        for request in late.into_iter().flatten() {
             let origin = Origin { driver: self.context.number, connection, request };
-            self.reply(origin, frame_of(request, DROPPED));
+            self.fail(origin, FailureReason::Overloaded);
         }
         has_others
     }

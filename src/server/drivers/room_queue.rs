@@ -49,6 +49,7 @@ impl Driver {
     /// Lets a client go on with the room that it has waited for.
     pub(super) fn on_room(&mut self, connection: u64) {
         let Some(at) = self.sockets.connections.index_of(connection) else { return };
+        self.refuse_late_writes(at);
         let room = self.sockets.connections.get_mut(at).and_then(|it| it.room.as_mut());
         let Some(room) = room else { return };
         room.claim.collect();

@@ -23,7 +23,9 @@ use crate::shard::core::Core;
 
 /// One step trims this many times `members_per_step` deletes. Freeing all of a long log at once
 /// would hold up requests.
-const TRIM_STEPS: usize = 4;
+const TRIM_STEPS: usize = 2;
+/// The most slots that one step visits.
+const TRIM_SLOTS: usize = 256;
 /// The pause between two steps of trimming, in which requests are served.
 const TRIM_PAUSE: Duration = Duration::from_millis(2);
 
@@ -136,8 +138,12 @@ impl AntiEntropy {
             return;
         };
         // Deletes may come faster than steps of a fixed size would trim them.
-        let mut left = TRIM_STEPS * core.config.members_per_step + excess_deletes(core);
-        while left > 0 {
+        let excess = excess_deletes(core);
+        let mut left = TRIM_STEPS * core.config.members_per_step + excess;
+        // Each slot costs a record in the log, however few deletes it has.
+        let mut slots_left = TRIM_SLOTS + excess;
+        while left > 0 && slots_left > 0 {
+            slots_left -= 1;
             // A higher mark is appended to the log, also on a full disk, because compaction can then
             // drop the deletes. Without any room a later round begins anew.
             if !core.disk_takes_marks() {

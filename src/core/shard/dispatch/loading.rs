@@ -9,7 +9,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::types::{Subject, Subkey};
 use ringdove_protocol::wire::{
-    Action, FailureReason, Frame, List, Payload, PeerMessage, Request, SideEffect,
+    Action, FailureReason, Frame, List, Payload, PeerMessage, Question, Request, SideEffect,
 };
 
 use crate::shard::Shard;
@@ -191,6 +191,9 @@ impl Core {
         if request.wait_ms().is_some() {
             return None;
         }
+        if let Request::Question(Question::Explain { bucket, key }) = request {
+            return self.gate_of_key(&Key::new(bucket, key).ok()?, std::iter::empty());
+        }
         let key = request.keyed()?.key;
         let commands = match request {
             Request::Operation(operation) => match &operation.action {
@@ -297,14 +300,20 @@ impl Core {
         self.close_gate(token, tickets)
     }
 
-    /// Begins the reads that these keys or subkeys need, up to the limit of one step.
+    /// Begins the reads that these keys or subkeys need.
     fn warm_other_keys(&mut self, keys: impl Iterator<Item = Key>) -> Vec<ReadTicket> {
+        let keys = Vec::from_iter(keys);
         let mut tickets = Vec::new();
         let mut last = None;
-        for key in keys {
-            let token = Token::of(&key);
-            if last.replace(token) != Some(token) && tickets.len() < READS_PER_STEP {
-                tickets.extend(self.load_or_warm(token, &key));
+        for (index, key) in keys.iter().enumerate() {
+            // The frame waits only once, so the rest is read too, but only by other threads.
+            if tickets.len() >= READS_PER_STEP {
+                tickets.extend(self.store.warm_keys(keys[index..].iter()));
+                break;
+            }
+            let token = Token::of(key);
+            if last.replace(token) != Some(token) {
+                tickets.extend(self.load_or_warm(token, key));
             }
         }
         tickets

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use ringdove_protocol::causality::{Dot, Entry, Value};
 use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
 use ringdove_protocol::types::{DataType, Section, Subkey};
 use ringdove_protocol::wire::Command;
 
@@ -21,6 +22,9 @@ use crate::storage::{StoreError, ValuePointer};
 
 /// The most bytes that are read for one attempt, unless a single value has more.
 const WARMED_BYTES_MAX: u64 = 4 << 20;
+/// Values up to this size, of keys with up to this many entries, are read on the mere chance that they are needed.
+const SMALL_VALUE_BYTES: u32 = 4 << 10;
+const SMALL_ENTRIES: u64 = 16;
 
 /// Until when the commands can stop and begin again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,6 +89,7 @@ impl Execution<'_> {
             let mut wanted = vec![value];
             wanted.extend(self.named_values());
             wanted.extend(self.neighbours_of(key));
+            wanted.extend(self.values_of_other_keys());
             self.wait_for(wanted)?;
         }
         Ok(self.core.store.read_blocking(value.1))
@@ -155,10 +160,49 @@ impl Execution<'_> {
 
     /// Stops unless another key, or a subkey, can be loaded at once.
     pub(super) fn await_key(&mut self, key: &Key) -> Result<(), Stop> {
-        match self.can_restart() && self.core.awaits_key(self.gate_token, key) {
-            true => Err(Stop::Cold),
-            false => Ok(()),
+        let cold = if self.can_restart() {
+            self.core.store.cold_key(Token::of(key), key)
+        } else {
+            Vec::new()
+        };
+        let mut attempt = Attempt::default();
+        if !self.core.warm_rows_for(self.gate_token, cold, &mut attempt) {
+            return Ok(());
         }
+        // One attempt for each key would run the commands before it again and again.
+        for other in self.other_named_keys() {
+            if attempt.is_full() {
+                break;
+            }
+            let cold = self.core.store.cold_key(Token::of(&other), &other);
+            self.core.warm_rows_for(self.gate_token, cold, &mut attempt);
+        }
+        self.end_attempt(attempt)
+    }
+
+    fn other_named_keys(&self) -> Vec<Key> {
+        let names = self.request.commands.iter().flat_map(Command::other_keys);
+        names.map(|name| self.other_key(name)).collect()
+    }
+
+    /// The small values of the other keys that the request names, as far as their entries are in memory.
+    fn values_of_other_keys(&mut self) -> Vec<(Dot, ValuePointer)> {
+        let mut values = Vec::new();
+        for key in self.other_named_keys() {
+            let token = Token::of(&key);
+            let store = &mut self.core.store;
+            if !store.cold_key(token, &key).is_empty() {
+                break;
+            }
+            values.extend(store.entry_at(token, &key).unwrap_or_default().values());
+            if store.loaded_collection(token, &key).is_some_and(|it| it.entries() <= SMALL_ENTRIES)
+            {
+                let subkeys = store.subkeys(token, &Subkey::first_position(&key));
+                values.extend(subkeys.flat_map(|(_, entry)| entry.values().to_vec()));
+            }
+        }
+        values.retain(|(_, pointer)| pointer.len <= SMALL_VALUE_BYTES);
+        values
     }
 
     /// Stops unless the values are in the page cache that a delete of these entries reads: those of
@@ -265,7 +309,13 @@ impl Execution<'_> {
         {
             return Vec::new();
         }
-        let entries = self.subkeys(key).take(self.core.config.members_per_step);
+        // The order of a list is not that of its subkeys.
+        let is_list = self.request.commands.iter().any(|it| matches!(it, Command::List(_)));
+        let from = if is_list { Subkey::first_position(self.key) } else { key.clone() };
+        let is_stored = self.core.store.is_partly_cached(self.token, self.key.as_bytes());
+        let entries = self
+            .subkeys(if is_stored { key } else { &from })
+            .take(self.core.config.members_per_step);
         entries.flat_map(|(_, entry)| entry.values().to_vec()).collect()
     }
 }

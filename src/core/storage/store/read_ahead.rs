@@ -124,6 +124,17 @@ impl Store {
 
     /// The same for a step that looks up or changes these keys or subkeys.
     pub fn defers_keys<'a>(&mut self, scan: Scan, keys: impl Iterator<Item = &'a Key>) -> bool {
+        let spans = self.spans_to_load(keys);
+        self.defers_spans(scan, spans)
+    }
+
+    /// Begins to read the rows of these keys or subkeys, unless they are in memory.
+    pub fn warm_keys<'a>(&mut self, keys: impl Iterator<Item = &'a Key>) -> Vec<ReadTicket> {
+        let spans = self.spans_to_load(keys);
+        self.warm_cells(spans.into_iter(), false)
+    }
+
+    fn spans_to_load<'a>(&self, keys: impl Iterator<Item = &'a Key>) -> Vec<Span> {
         let mut spans = Vec::new();
         for key in keys.take_while(|_| self.has_index_on_disk()) {
             let token = Token::of(key);
@@ -133,10 +144,10 @@ impl Store {
                 spans.extend(key.is_subkey().then(|| Span::of_token(token, key.as_bytes())));
             }
         }
-        self.defers_spans(scan, spans)
+        spans
     }
 
-    /// The same for a step that also reads the values of these keys.
+    /// Like [`Store::defers_keys`], for a step that also reads the values of these keys.
     pub fn defers_values(&mut self, scan: Scan, keys: &[Key]) -> bool {
         self.defers(scan, |store| {
             let mut tickets = Vec::new();

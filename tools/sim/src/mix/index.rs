@@ -63,9 +63,12 @@ impl Mix {
     /// Whether a shard that has waited for these reads fails the history. The shard's README says when
     /// commands may still wait for a row.
     pub(crate) fn forbids(&self, reads: BlockingReads) -> bool {
-        let has_commands = self.commands.is_some() || self.bank.is_some();
+        let is_plain = self.commands.is_none()
+            && self.bank.is_none()
+            && self.watches.is_none()
+            && self.workload.renewals == 0.0;
         self.index.is_some_and(|it| it.has_cold_pages)
-            && (reads.values > 0 || reads.rows > 0 && !has_commands)
+            && (reads.values > 0 || reads.rows > 0 && is_plain)
     }
 
     /// Whether nodes are killed in this run.

@@ -41,22 +41,32 @@ const SUBKEYS_PER_STEP: u64 = 128;
 /// two for each member written, which is enough to keep up.
 const BYTES_PER_SUBKEY: u64 = 32;
 
+/// How many keys a step may look up in the runs of the index, besides one for every [`BYTES_PER_SUBKEY`] written.
+/// Such a lookup takes as long as a scan over dozens of rows.
+const SEEKS_PER_STEP: u64 = 512;
+
 /// What is left of the work that one step may do.
 #[derive(Debug)]
 pub(super) struct Budget {
     bytes: u64,
     subkeys: u64,
+    seeks: u64,
     /// How many more rows are known to be in the page cache.
     pub(super) checked_rows: usize,
 }
 
 impl Budget {
     pub(super) fn is_used_up(&self) -> bool {
-        self.bytes == 0 || self.subkeys == 0
+        self.bytes == 0 || self.subkeys == 0 || self.seeks == 0
     }
 
     pub(super) fn spend(&mut self, bytes: u64) {
         self.bytes = self.bytes.saturating_sub(bytes);
+    }
+
+    /// Spends the lookup of one key, which counts if it may have to ask the runs.
+    pub(super) fn spend_on_lookup(&mut self, asks_runs: bool) {
+        self.seeks = self.seeks.saturating_sub(asks_runs.into());
     }
 
     /// Spends the cost of rewriting a key's entry.
@@ -137,6 +147,12 @@ impl Store {
         // short or most of the log is garbage.
         let is_urgent = self.lacks_space() || is_too_long;
         let bytes = if is_urgent { work } else { work.min(step + new * WORK_PER_BYTE) };
-        Budget { bytes, subkeys: SUBKEYS_PER_STEP + new / BYTES_PER_SUBKEY, checked_rows: 0 }
+        let earned = new / BYTES_PER_SUBKEY;
+        Budget {
+            bytes,
+            subkeys: SUBKEYS_PER_STEP + earned,
+            seeks: SEEKS_PER_STEP + earned,
+            checked_rows: 0,
+        }
     }
 }

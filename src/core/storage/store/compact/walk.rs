@@ -113,6 +113,7 @@ impl Store {
                 if after.is_some() {
                     self.await_rows(slot, after.as_ref(), budget)?;
                 }
+                budget.spend_on_lookup(self.index.has_evicted(slot));
                 let found = self.index.victim_keys_of(
                     slot,
                     token,
@@ -224,6 +225,7 @@ impl Store {
         match tombstone {
             Tombstone::Key(slot, key) => {
                 Stop::cold_if(self.defers_keys(Scan::Compaction, [key].into_iter()))?;
+                budget.spend_on_lookup(self.index.has_evicted(*slot));
                 // Write the key's current entry and not the old record, which would undo later
                 // writes.
                 let entry = self.stored_entry(*slot, key).unwrap_or_default();
@@ -320,6 +322,7 @@ impl Store {
         // survive a restart.
         Stop::cold_if(self.defers_keys(Scan::Compaction, found.keys()))?;
         for (key, dots) in found {
+            budget.spend_on_lookup(self.index.has_evicted(slot));
             let entry = self.stored_entry(slot, &key).unwrap_or_default();
             budget.spend_on(&key, self.move_entry(slot, &key, entry, &dots, victims)?);
         }
