@@ -359,7 +359,7 @@ impl Shard {
         self.core.ask_for_new_epoch();
         self.update_transitions(&view);
         self.anti_entropy.on_view(&mut self.core, &self.outgoing);
-        self.hints.redirect_to_replicas(&self.core, &view);
+        self.hints.redirect_to_replicas(&self.core, &view, before.as_ref());
         self.update_requests(&view, before.as_ref().unwrap_or(&view));
         self.update_waits(&view, before.as_ref());
         self.run_ready();

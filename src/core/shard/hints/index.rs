@@ -59,6 +59,8 @@ pub(in crate::shard) struct Hints {
     /// The recipients of hints whose original target is no longer a replica. It is not known which
     /// replica took over the target's data, so every replica gets the hint.
     redirected: BTreeMap<HintId, BTreeSet<MemberNumber>>,
+    /// Whether a hint has been kept since the last view whose target is no longer a replica.
+    pub(super) has_misdirected: bool,
     /// When each hint first failed to be read while this node was leaving.
     pub(super) unreadable_since: BTreeMap<HintId, Duration>,
     bytes: u64,

@@ -210,6 +210,8 @@ impl Hints {
             core.store.watch_headroom(true);
         }
         self.add(id, &core.store);
+        self.has_misdirected |=
+            core.view.as_ref().is_none_or(|it| !it.ring.partition(slot).is_sent(owed_to));
         // The older hints are deleted after the new one is staged. The records may fall into
         // different batches, and a crash between them must leave at least one.
         self.superseded += older.len() as u64;
@@ -404,8 +406,12 @@ impl Hints {
 
     /// Adapts the hints to a new ring: hints for a member that is no longer a replica go to the
     /// current replicas.
-    pub(super) fn redirect_to_replicas(&mut self, core: &Core, view: &View) {
-        if !holds(Rule::SeatHints) {
+    pub(super) fn redirect_to_replicas(&mut self, core: &Core, view: &View, before: Option<&View>) {
+        // Most views only say who is up, and a pass over all hints would hold up requests.
+        let has_new_partitions = before.is_none_or(|it| it.ring.partitions != view.ring.partitions);
+        if !(std::mem::take(&mut self.has_misdirected) || has_new_partitions)
+            || !holds(Rule::SeatHints)
+        {
             return;
         }
         let wanting = core.store.packed_hints().iter().filter_map(|(&id, head)| {
