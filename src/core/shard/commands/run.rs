@@ -14,9 +14,7 @@ use ringdove_protocol::wire::{
 
 use super::Coordinator;
 use super::group::{Group, Job, Stage};
-use super::write_rules::{
-    BatchBasis, Room, clears_members, log_bytes, members_named, members_stored,
-};
+use super::write_rules::{BatchBasis, Room, log_bytes, members_named, members_stored};
 use crate::expiry::commands::{Request, Treatment};
 use crate::shard::execution::{Draft, Execution, Progress, Stop};
 use crate::shard::in_flight::fault::scheduling_fault;
@@ -204,15 +202,16 @@ impl Coordinator<'_> {
         let commands = &job.request.commands;
         let adds = commands.commands.iter().any(Command::adds);
         let stored = members_stored(self.core, group.token, &group.key);
-        let removed = if commands.commands.iter().any(clears_members) { stored } else { 0 };
+        let removed =
+            if commands.commands.iter().any(Command::clears_members) { stored } else { 0 };
         let config = &self.core.config;
         let most = match commands.is_transaction {
             true => config.members_per_transaction,
             false => config.members_per_step,
         };
         let bytes = log_bytes(&group.key, commands, (members_named(commands) + removed).min(most));
-        let spares_reserve =
-            adds || commands.is_read_and_write && !commands.commands.iter().all(clears_members);
+        let spares_reserve = adds
+            || commands.is_read_and_write && !commands.commands.iter().all(Command::clears_members);
         Room { bytes, spares_reserve, adds_members: adds && !job.has_begun }.check(self.core)?;
         let copies = 1 + u64::from(self.core.retention(group.key.as_bytes()).is_some());
         self.core.store.keep_together(copies * bytes);

@@ -19,12 +19,6 @@ pub(in crate::shard) fn members_named(commands: &Commands) -> usize {
     commands.commands.iter().map(Command::weight).sum()
 }
 
-/// Whether a command may remove members that it does not name.
-#[inline]
-pub(in crate::shard) fn clears_members(command: &Command) -> bool {
-    matches!(command, Command::Delete | Command::Set { .. } | Command::RemoveRange { .. })
-}
-
 /// How many subkeys a delete of this key removes.
 #[inline]
 pub(in crate::shard) fn members_stored(core: &Core, token: Token, key: &Key) -> usize {

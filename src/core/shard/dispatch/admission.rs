@@ -148,8 +148,7 @@ impl Shard {
         let token = head.token;
         self.core.before_request(&request, token.slot());
         let keyed = request.keyed();
-        if let Request::Operation(operation) = &request
-            && let Action::Commands(commands) = &operation.action
+        if let Some((operation, commands)) = request.operation().zip(request.commands())
             && commands.span_slots(&operation.key)
         {
             return self.transactions.begin(&mut self.core, reply_to, operation, commands);

@@ -17,11 +17,11 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{MemberNumber, Scope, Token};
 use ringdove_protocol::types::Subkey;
 use ringdove_protocol::wire::{
-    BatchedCommand, Commands, FailureReason, Level, MessageRef, Options, SideEffect,
+    BatchedCommand, Command, Commands, FailureReason, Level, MessageRef, Options, SideEffect,
 };
 
 use crate::shard::Shard;
-use crate::shard::commands::write_rules::{clears_members, members_named, members_stored};
+use crate::shard::commands::write_rules::{members_named, members_stored};
 use crate::shard::core::Core;
 use crate::shard::event::{Origin, ReservedConnection};
 use crate::shard::flow_control::room::{
@@ -241,7 +241,7 @@ fn stored_bytes(core: &Core, token: Token, key: &Key, commands: Option<&Commands
 /// The memory of the changes to members that one batch of a write may have. A plain write has no
 /// `commands`, and may replace a collection.
 fn change_bytes(core: &Core, token: Token, key: &Key, commands: Option<&Commands>) -> u64 {
-    let clears = commands.is_none_or(|it| it.commands.iter().any(clears_members));
+    let clears = commands.is_none_or(|it| it.commands.iter().any(Command::clears_members));
     let removed = if clears { members_stored(core, token, key) } else { 0 };
     let most = match commands.is_some_and(|it| it.is_transaction) {
         true => core.config.members_per_transaction,

@@ -26,6 +26,8 @@ use crate::storage::{ColdRows, READS_PER_STEP, ReadTicket};
 enum Rows<'a> {
     /// Those of its key, if it has one.
     Key,
+    /// Those of a key that gets a renewal, and the values of its siblings.
+    Renewed(&'a Key),
     /// Those of a page of anti-entropy, which begins after this key.
     Page(Option<&'a Key>),
     List(&'a List),
@@ -36,6 +38,7 @@ fn rows_of(message: &PeerMessage) -> Rows<'_> {
         PeerMessage::Ask(ask) => Rows::Page(ask.after.as_ref()),
         PeerMessage::Page(page) => Rows::Page(page.after.as_ref()),
         PeerMessage::List(list) => Rows::List(list),
+        PeerMessage::Store(store) if !store.delta.renewals.is_empty() => Rows::Renewed(&store.key),
         PeerMessage::Store(_)
         | PeerMessage::KeepHint(_)
         | PeerMessage::Stored
@@ -55,6 +58,22 @@ fn rows_of(message: &PeerMessage) -> Rows<'_> {
         | PeerMessage::Count(_)
         | PeerMessage::Counted(_)
         | PeerMessage::Listed(_) => Rows::Key,
+    }
+}
+
+/// The key that a question is about, if any.
+fn explained_key(question: &Question) -> Option<Key> {
+    match question {
+        Question::Explain { bucket, key } => Key::new(bucket, key).ok(),
+        Question::Siblings { .. }
+        | Question::Keys { .. }
+        | Question::Status
+        | Question::Doctor
+        | Question::Members
+        | Question::Ring
+        | Question::Plan { .. }
+        | Question::Change { .. }
+        | Question::Force { .. } => None,
     }
 }
 
@@ -191,17 +210,18 @@ impl Core {
         if request.wait_ms().is_some() {
             return None;
         }
-        if let Request::Question(Question::Explain { bucket, key }) = request {
-            return self.gate_of_key(&Key::new(bucket, key).ok()?, std::iter::empty());
-        }
-        let key = request.keyed()?.key;
-        let commands = match request {
-            Request::Operation(operation) => match &operation.action {
-                Action::Commands(commands) => &commands.commands[..],
-                Action::Renew(_) | Action::Watch(_) => &[],
+        let is_renewal = match request {
+            Request::Operation(operation) => match operation.action {
+                Action::Renew(_) => true,
+                Action::Commands(_) | Action::Watch(_) => false,
             },
-            Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => &[],
+            Request::Question(question) => {
+                return self.gate_of_key(&explained_key(question)?, std::iter::empty());
+            }
+            Request::Put(_) | Request::Get(_) | Request::Cluster(_) => false,
         };
+        let key = request.keyed()?.key;
+        let commands = request.commands().map_or(&[][..], |it| &it.commands);
         let members = || {
             commands.iter().flat_map(|command| {
                 let data_type = command.type_of_names();
@@ -212,8 +232,6 @@ impl Core {
         };
         let is_read = || request.spec().effect == SideEffect::None;
         let token = self.gate_of_key(key, members());
-        let is_renewal =
-            matches!(request, Request::Operation(it) if matches!(it.action, Action::Renew(_)));
         let token = token.or_else(|| is_renewal.then(|| self.gate_of_siblings(key)).flatten());
         if token.is_some() || self.retention(key.as_bytes()).is_none() || is_read() {
             return token;
@@ -244,10 +262,6 @@ impl Core {
                     false => token,
                 };
             }
-            Payload::Peer(PeerMessage::Store(store)) if !store.delta.renewals.is_empty() => {
-                let token = self.gate_of_key(&store.key, std::iter::empty());
-                return token.or_else(|| self.gate_of_siblings(&store.key));
-            }
             Payload::Peer(message) => rows_of(message),
             Payload::Response(_)
             | Payload::Relay(_)
@@ -261,6 +275,10 @@ impl Core {
         };
         let after = match rows {
             Rows::Key => return self.gate_of_key(frame.message.spec().key?, std::iter::empty()),
+            Rows::Renewed(key) => {
+                let token = self.gate_of_key(key, std::iter::empty());
+                return token.or_else(|| self.gate_of_siblings(key));
+            }
             Rows::List(list) => return warm_list(self, frame.request, list),
             Rows::Page(after) => after,
         };

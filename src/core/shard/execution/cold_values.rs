@@ -16,7 +16,6 @@ use ringdove_protocol::types::{DataType, Section, Subkey};
 use ringdove_protocol::wire::Command;
 
 use super::{Execution, Stop};
-use crate::shard::commands::write_rules::clears_members;
 use crate::shard::in_flight::gate::Attempt;
 use crate::storage::{StoreError, ValuePointer};
 
@@ -147,11 +146,10 @@ impl Execution<'_> {
     /// Ends the step of a pass that has written, if the next value is not in the page cache. The next step
     /// can then wait for it.
     pub(super) fn pause_if_cold(&mut self, entry: &Entry<ValuePointer>) -> Result<(), Stop> {
-        let is_cold =
-            |(_, pointer): &(Dot, ValuePointer)| self.core.store.read_at_once(*pointer).is_none();
         let has_written =
             matches!(self.restart, Restart::Before(deltas) if self.draft.deltas.len() > deltas);
-        if has_written && { entry.values().iter() }.any(is_cold) {
+        let mut pointers = entry.values().iter().map(|(_, pointer)| *pointer);
+        if has_written && pointers.any(|it| self.core.store.read_at_once(it).is_none()) {
             Err(Stop::Pause)
         } else {
             Ok(())
@@ -245,7 +243,7 @@ impl Execution<'_> {
         if has_several && commands.iter().any(Command::writes) {
             // A pass over the key cannot stop either, once an earlier command has written.
             let reads_all = commands.iter().any(is_whole_read);
-            if reads_all || commands.iter().any(clears_members) {
+            if reads_all || commands.iter().any(Command::clears_members) {
                 let first = Subkey::position(self.key, Section::TtlRecord, 0);
                 self.await_rows(&first)?;
                 let entries = self.entries_from(None, self.core.config.members_per_step);

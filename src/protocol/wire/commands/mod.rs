@@ -613,6 +613,12 @@ impl Command {
         )
     }
 
+    /// Whether the command may remove members that it does not name.
+    #[inline]
+    pub fn clears_members(&self) -> bool {
+        matches!(self, Command::Delete | Command::Set { .. } | Command::RemoveRange { .. })
+    }
+
     /// Whether the command writes only if a condition is met.
     pub fn has_condition(&self) -> bool {
         matches!(

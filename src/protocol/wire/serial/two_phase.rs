@@ -231,12 +231,18 @@ impl Operation {
 }
 
 impl Request {
-    /// The request's commands, if it has any.
-    pub fn commands(&self) -> Option<&Commands> {
+    /// The request as an operation, if it is one.
+    #[inline]
+    pub fn operation(&self) -> Option<&Operation> {
         match self {
-            Request::Operation(operation) => operation.commands(),
+            Request::Operation(operation) => Some(operation),
             Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => None,
         }
+    }
+
+    /// The request's commands, if it has any.
+    pub fn commands(&self) -> Option<&Commands> {
+        self.operation()?.commands()
     }
 }
 

@@ -14,7 +14,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use ringdove_core::shard::event::{Origin, ReservedConnection};
-use ringdove_protocol::wire::{Action, CommandResult, FailureReason, Request, Response};
+use ringdove_protocol::wire::{CommandResult, Commands, FailureReason, Request, Response};
 
 use super::{Account, ClientBuffers, Share};
 
@@ -56,13 +56,14 @@ pub(in crate::server) fn may_return_values(request: &Request) -> bool {
 /// Tells the coordinator of a write how much it may return, if `reserved` bytes of room await its reply.
 #[inline]
 pub(in crate::server) fn limit_reply(request: &mut Request, reserved: usize) {
-    if let Request::Operation(operation) = request
-        && let Action::Commands(commands) = &operation.action
-    {
-        // The next element of a list may be a little larger than the one that was measured.
-        let bytes = UNRESERVED_REPLY_BYTES.max(2 * reserved);
-        operation.reply_bytes_max = u32::try_from(bytes).ok().filter(|_| commands.writes());
-    }
+    let operation = match request {
+        Request::Operation(operation) => operation,
+        Request::Put(_) | Request::Get(_) | Request::Question(_) | Request::Cluster(_) => return,
+    };
+    let writes = operation.commands().is_some_and(Commands::writes);
+    // The next element of a list may be a little larger than the one that was measured.
+    let bytes = UNRESERVED_REPLY_BYTES.max(2 * reserved);
+    operation.reply_bytes_max = u32::try_from(bytes).ok().filter(|_| writes);
 }
 
 /// The room that a write needs before it is repeated, if it was refused for the size of its reply.
