@@ -288,10 +288,10 @@ fn lengths_of_a_delete_log(delete_log_max: u64, is_cut: bool) -> Vec<usize> {
 
 #[test]
 fn a_long_delete_log_is_trimmed_in_steps_until_it_is_empty() {
-    assert_eq!(lengths_of_a_delete_log(1_000, false), [40, 32, 24, 16, 8, 0]);
+    assert_eq!(lengths_of_a_delete_log(1_000, false), [40, 36, 32, 28, 24, 20, 16, 12, 8, 4, 0]);
 }
 
 #[test]
 fn a_delete_log_that_a_replica_still_needs_is_trimmed_in_steps_to_its_limit() {
-    assert_eq!(lengths_of_a_delete_log(20, true), [40, 33, 25, 17]);
+    assert_eq!(lengths_of_a_delete_log(20, true), [40, 37, 33, 29, 25, 21, 17]);
 }
