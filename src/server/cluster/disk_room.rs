@@ -4,6 +4,7 @@
 //! Not here: measuring the free space (`control_disk`), and finding a quota (`storage`).
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use ringdove_protocol::ring::{MemberNumber, View};
 
@@ -12,8 +13,14 @@ use crate::server::queues::inbox::Mailbox;
 /// All shards of the cluster together may write this fraction of a member's room in a second. The
 /// figure of that room is up to about three seconds old, and the reserve grows with the data.
 const ROOM_DIVISOR: u64 = 6;
+/// The same while no history is being prepared. A preparation may begin before the next allowance, right
+/// after an import that no figure includes yet.
+const IDLE_ROOM_DIVISOR: u64 = 64;
 /// The least that they may write in a second while there is any room, so that it is used up in the end.
 const BACKFILL_BYTES_MIN: u64 = 512 << 10;
+
+/// By this time after its start, a node has the figures of all members that report any.
+pub(super) const FIRST_REPORTS_TIME: Duration = Duration::from_secs(5);
 
 /// How many measurements, one a second, cover the age of a member's figure.
 const MEASUREMENTS: usize = 5;
@@ -48,14 +55,16 @@ pub(super) fn backfill_allowances(
     room: impl Fn(MemberNumber) -> Option<u64>,
 ) -> BTreeMap<MemberNumber, u64> {
     let writers = view.ring.members.len() as u64 * u64::from(shards);
+    let is_preparing = view.ring.policies.preparation().is_some();
+    let divisor = if is_preparing { ROOM_DIVISOR } else { IDLE_ROOM_DIVISOR };
     let allowance = |member| match room(member) {
         // It would copy all versions when it is back, whatever room it has. The preparation needs
         // it anyway.
-        _ if !view.is_up(member) && view.ring.policies.preparation().is_some() => 0,
+        _ if !view.is_up(member) && is_preparing => 0,
         _ if !view.is_up(member) => u64::MAX,
         None => u64::MAX,
         Some(0) => 0,
-        Some(room) => (room / ROOM_DIVISOR).max(BACKFILL_BYTES_MIN).div_ceil(writers),
+        Some(room) => (room / divisor).max(BACKFILL_BYTES_MIN).div_ceil(writers),
     };
     view.ring.members.iter().map(|member| (member.number, allowance(member.number))).collect()
 }
