@@ -177,7 +177,7 @@ fn a_pop_that_waits_for_room_takes_nothing_once_its_client_has_gone() {
         (buffers() >= 24 * MIB as u64).then_some(()).ok_or(String::new())
     });
     let mut consumer = in_queue();
-    consumer.send_raw(&encoded(&["BLPOP", "jobs", "0"].map(Vec::from)));
+    consumer.send_raw(&[encoded(&["BLPOP", "jobs", "0"]), encoded(&["SET", "done", "1"])].concat());
     drop(consumer);
     // The node has seen that close when it answers a later request.
     producer.send_raw(&encoded(&["LLEN", "jobs"].map(Vec::from)));
@@ -185,6 +185,7 @@ fn a_pop_that_waits_for_room_takes_nothing_once_its_client_has_gone() {
     drop(holders);
     producer.send_raw(&encoded(&["LPOP", "jobs"].map(Vec::from)));
     assert!(producer.reply() == Reply::Bulk(value(0, 3 * MIB)), "the element is lost");
+    assert_eq!(producer.ask("EXISTS done"), Reply::Number(0));
 }
 
 #[test]

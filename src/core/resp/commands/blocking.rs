@@ -124,6 +124,10 @@ impl Pop {
     fn attempt(mut self, since_ms: u64, settings: &mut Settings) -> StepResult {
         let popped = start(self.plan(settings)?, settings);
         and_then(popped, settings, move |reply, settings| {
+            // The node refuses a pop that waits for room when its client goes.
+            if reply.error_code() == Some("TRYAGAIN") {
+                return Ok(give_up(reply, settings));
+            }
             if !matches!(reply, Reply::Null | Reply::NullArray) {
                 return Ok(Step::Done(reply));
             }
@@ -143,7 +147,7 @@ impl Pop {
 
     fn wait(self, since_ms: u64, settings: &mut Settings) -> StepResult {
         let Some(left_ms) = self.time_left(since_ms, settings) else {
-            return Ok(give_up(settings));
+            return Ok(give_up(Reply::NullArray, settings));
         };
         let blocked = Some(Box::new(Blocked { sources: self.sources.clone(), since_ms }));
         let watch = Watch { blocked, ..Watch::new(None, left_ms.min(WAIT_MS_MAX.into()) as u32) };
@@ -152,18 +156,18 @@ impl Pop {
             Request::Operation(settings.operation(self.key.clone(), Action::Watch(watch))),
             Box::new(move |answer, settings| match answer {
                 Response::Watched(_) if self.time_left(since_ms, settings).is_none() => {
-                    Ok(give_up(settings))
+                    Ok(give_up(Reply::NullArray, settings))
                 }
                 Response::Watched(_) => self.attempt(since_ms, settings),
-                other => Err(refusal(other)),
+                other => Ok(give_up(refusal(other), settings)),
             }),
         ))
     }
 }
 
-/// Ends a pop that has found no element.
-fn give_up(settings: &Settings) -> Step {
-    if settings.is_closing { Step::Close(Reply::NullArray) } else { Step::Done(Reply::NullArray) }
+/// Ends a pop that has taken no element.
+fn give_up(reply: Reply, settings: &Settings) -> Step {
+    if settings.is_closing { Step::Close(reply) } else { Step::Done(reply) }
 }
 
 /// `BLPOP key [key ...] timeout`, `BRPOP`, `BZPOPMIN`, `BZPOPMAX`, `BLMOVE`, `BRPOPLPUSH`, `BLMPOP` and
