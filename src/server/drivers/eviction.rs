@@ -11,7 +11,9 @@ use std::time::Instant;
 
 use super::connection::{Connection, Role};
 use super::driver::Driver;
-use crate::server::memory::client_buffers::{SMALL_CLIENT_BYTES, STALL_CHECK_INTERVAL, Stall};
+use crate::server::memory::client_buffers::{
+    Progress, SMALL_CLIENT_BYTES, STALL_CHECK_INTERVAL, Stall,
+};
 use crate::server::network::listen::canonical;
 
 impl Driver {
@@ -85,7 +87,9 @@ impl Driver {
                 room.stall.reset();
                 continue;
             }
-            let is_overdue = room.stall.is_overdue(connection.transferred, now);
+            let progress =
+                Progress { transferred: connection.transferred, has_unread_replies: has_unsent };
+            let is_overdue = room.stall.is_overdue(progress, now);
             let Some(shortage) = shortage else { continue };
             // A client whose machine does not answer goes at once, so that its room spares a live one.
             if (is_overdue || is_unresponsive) && shortage.needs(&room.claim, shared) {

@@ -16,7 +16,7 @@ use ringdove_protocol::wire::FailureReason;
 use crate::http::problem::Problem;
 use crate::server::auth::access::Access;
 use crate::server::memory::client_buffers::{
-    Account, ClientBuffers, SMALL_CLIENT_BYTES, STALL_CHECK_INTERVAL, Share, Stall, Usage,
+    Account, ClientBuffers, Progress, SMALL_CLIENT_BYTES, STALL_CHECK_INTERVAL, Share, Stall, Usage,
 };
 
 /// A body of up to this size needs no room of its own.
@@ -162,7 +162,11 @@ impl ClientMemory {
                 continue;
             }
             let now = Instant::now();
-            let is_overdue = stall.is_overdue(self.transferred.load(Ordering::Relaxed), now);
+            let progress = Progress {
+                transferred: self.transferred.load(Ordering::Relaxed),
+                has_unread_replies: self.is_write_blocked.load(Ordering::Relaxed),
+            };
+            let is_overdue = stall.is_overdue(progress, now);
             let Some(shortage) = self.buffers.shortage(now).filter(|_| is_overdue) else {
                 continue;
             };

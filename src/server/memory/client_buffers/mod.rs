@@ -34,7 +34,7 @@ pub(in crate::server) use replies::{
     repeatable_bytes,
 };
 pub(in crate::server) use share::{Account, Share};
-pub(in crate::server) use stall::{STALL_CHECK_INTERVAL, Stall};
+pub(in crate::server) use stall::{Progress, STALL_CHECK_INTERVAL, Stall};
 
 use super::{Budget, Reservation};
 

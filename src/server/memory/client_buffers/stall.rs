@@ -11,9 +11,17 @@ use crate::server::network::listen::canonical;
 
 /// How often the progress of clients that hold room is checked.
 pub(in crate::server) const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a client may hold room without progress while others wait.
-const STALL_TIMEOUT: Duration = Duration::from_secs(2);
-/// The bytes that a client must send or read within that time.
+/// How long a client may hold room without sending while others wait.
+const SEND_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for reading. The node sees reading only when the client's TCP window opens, and with
+/// Linux's initial receive buffer that takes up to 130 KB.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// A receive buffer grows as its client reads, and then the window opens in steps of 450 KB.
+const GROWN_READ_TIMEOUT: Duration = Duration::from_secs(15);
+/// What the kernels take for a client that has never read: Linux's largest send buffer, and the
+/// initial receive buffer.
+const UNREAD_BYTES_MAX: u64 = 9 << 19;
+/// The bytes that a client must send or read within its timeout.
 const PROGRESS_BYTES: u64 = 4 << 10;
 /// A shorter wait is normal in a burst, and no reason to disconnect anyone.
 const HARMLESS_WAIT: Duration = Duration::from_secs(1);
@@ -25,6 +33,15 @@ pub(in crate::server) struct Shortage {
     is_lasting: bool,
     /// Whether small clients hold enough to matter.
     includes_small: bool,
+}
+
+/// What a client has done so far, at a moment when the node waits for it.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::server) struct Progress {
+    /// The bytes that the node has read from its socket and written to it.
+    pub(in crate::server) transferred: u64,
+    /// Whether the node waits for it to read, and not only to send.
+    pub(in crate::server) has_unread_replies: bool,
 }
 
 /// How long a client has made no progress.
@@ -57,14 +74,24 @@ impl Shortage {
     }
 }
 
+impl Progress {
+    fn timeout(self) -> Duration {
+        match self.has_unread_replies {
+            false => SEND_TIMEOUT,
+            true if self.transferred <= UNREAD_BYTES_MAX => READ_TIMEOUT,
+            true => GROWN_READ_TIMEOUT,
+        }
+    }
+}
+
 impl Stall {
-    /// Notes that the node waits for the client, which has sent and read this many bytes so far.
-    /// Returns whether it has been stalled for too long.
-    pub(in crate::server) fn is_overdue(&mut self, transferred: u64, now: Instant) -> bool {
+    /// Notes that the node waits for the client. Returns whether it has been stalled for too long.
+    pub(in crate::server) fn is_overdue(&mut self, progress: Progress, now: Instant) -> bool {
+        let transferred = progress.transferred;
         if self.since.is_none() || transferred - self.transferred >= PROGRESS_BYTES {
             *self = Stall { since: Some(now), transferred };
         }
-        self.since.is_some_and(|since| now.duration_since(since) >= STALL_TIMEOUT)
+        self.since.is_some_and(|since| now.duration_since(since) >= progress.timeout())
     }
 
     /// Notes that the node does not wait for the client, or that the client holds nothing.
@@ -78,9 +105,9 @@ impl Stall {
             peer.map_or_else(|| "an unknown address".to_owned(), |it| canonical(it).to_string());
         log::warn!(
             "the client at {peer} is disconnected, because it holds {held} bytes of unfinished \
-             requests and unread answers, and has neither sent nor read for {STALL_TIMEOUT:?} while \
-             other clients wait for that memory; it should send each request without a pause and \
-             read its answers sooner, or else give the node more memory"
+             requests and unread answers, and has neither sent nor read for seconds while other \
+             clients wait for that memory; it should send each request without a pause and read its \
+             answers sooner, or else give the node more memory"
         );
     }
 }

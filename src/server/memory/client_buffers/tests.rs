@@ -64,7 +64,8 @@ fn a_client_is_overdue_only_without_progress_and_needed_only_after_a_long_wait()
     let at = |seconds| start + Duration::from_secs(seconds);
     let mut stall = Stall::default();
     let overdue = [(0, 0), (5_000, 2), (5_001, 3), (5_002, 4)];
-    let overdue = overdue.map(|(bytes, seconds)| stall.is_overdue(bytes, at(seconds)));
+    let sending = |transferred| Progress { transferred, has_unread_replies: false };
+    let overdue = overdue.map(|(bytes, seconds)| stall.is_overdue(sending(bytes), at(seconds)));
     assert_eq!(overdue, [false, false, false, true]);
 
     let (_, buffers) = buffers();
@@ -74,6 +75,26 @@ fn a_client_is_overdue_only_without_progress_and_needed_only_after_a_long_wait()
     assert!(!grow(&mut claims[2], 8 * MIB));
     let needs = |claim, seconds| buffers.shortage(at(seconds)).unwrap().needs(claim, 0);
     assert!(needs(&claims[1], 1_000) && !needs(&claims[1], 0) && !needs(&claims[0], 1_000));
+}
+
+#[test]
+fn a_client_that_reads_40_kb_a_second_is_never_overdue() {
+    const RATE: u64 = 40_000;
+    // The first second in which a client is overdue if its window opens in steps of this size.
+    let first_overdue = |buffered: u64, step: u64| {
+        let start = Instant::now();
+        let mut stall = Stall::default();
+        (0..100).find(|&seconds| {
+            let transferred = buffered + seconds * RATE / step * step;
+            let progress = Progress { transferred, has_unread_replies: true };
+            stall.is_overdue(progress, start + Duration::from_secs(seconds))
+        })
+    };
+    assert_eq!(first_overdue(4_250_000, 130_000), None);
+    assert_eq!(first_overdue(50_000_000, 450_000), None);
+    // These do not read at all.
+    assert_eq!(first_overdue(4_250_000, u64::MAX), Some(5));
+    assert_eq!(first_overdue(50_000_000, u64::MAX), Some(15));
 }
 
 #[test]
