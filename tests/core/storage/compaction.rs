@@ -246,28 +246,56 @@ fn dropped_slots_are_freed_without_moving_the_older_live_data() {
     }
 }
 
+/// Moves the live data out of old segments in which every other value was replaced. Calls `between` before
+/// each step, with a new counter for its write. Returns the store and the number of steps.
+fn empty_victims(disk: &MemoryDisk, between: impl Fn(&mut Store, u64)) -> (Store, u64) {
+    let (mut store, _) = open(disk);
+    let keys = (0..400).chain((0..160).map(|key| key * 2));
+    keys.zip(1..).for_each(|(key, at): (u32, _)| put_sized(&mut store, &key.to_string(), at, 200));
+    let mut steps = 0;
+    while store.emptied().is_none() {
+        steps += 1;
+        assert!(store.is_compacting() && steps < 2000);
+        between(&mut store, 1000 + steps);
+        store.compact(Counters::default).expect("all values can be read");
+        make_ahead(&mut store);
+    }
+    (store, steps)
+}
+
 #[test]
-fn steps_are_short_unless_writes_go_on() {
-    let steps = |writes: bool| {
-        let (mut store, _) = open(&MemoryDisk::new(0));
-        // Every other value of the oldest segments is replaced.
-        let keys = (0..400).chain((0..160).map(|key| key * 2));
-        keys.zip(1..)
-            .for_each(|(key, at): (u32, _)| put_sized(&mut store, &key.to_string(), at, 200));
-        let mut steps = 0;
-        while store.emptied().is_none() {
-            steps += 1;
-            assert!(store.is_compacting() && steps < 2000);
-            if writes {
-                put_sized(&mut store, "other", 1000 + steps, 200);
-            }
-            store.compact(Counters::default).expect("all values can be read");
-            make_ahead(&mut store);
-        }
-        steps
+fn steps_are_short_unless_values_are_written() {
+    let delete = |store: &mut Store, counter| {
+        let key = Key::new("default", &[b'k'; 200]).expect("a key");
+        let dot = Dot::new(Actor::new(1, 77), counter);
+        store.stage_entry(Token::of(&key).slot(), &key, &[dot], &[], Entry::default());
+        settle(store);
     };
-    let (idle, busy) = (steps(false), steps(true));
-    assert!(idle > 4 * busy, "{idle} steps without writes, {busy} with them");
+    let write = |store: &mut Store, counter| put_sized(store, "other", counter, 200);
+    let (_, idle) = empty_victims(&MemoryDisk::new(0), |_, _| {});
+    let (_, writing) = empty_victims(&MemoryDisk::new(0), write);
+    let (_, deleting) = empty_victims(&MemoryDisk::new(0), delete);
+    assert!(idle > 4 * writing, "{idle} steps without writes, {writing} with them");
+    assert!(deleting > 2 * writing, "{deleting} steps with deletes, {writing} with values");
+}
+
+#[test]
+fn clocks_that_change_while_the_checkpoint_is_built_are_recovered() {
+    let disk = MemoryDisk::new(0);
+    let advance_a_clock = |store: &mut Store, counter: u64| {
+        let key = Key::new("other", &counter.to_be_bytes()).expect("a key");
+        let dot = Dot::new(Actor::new(1, 77), counter);
+        store.stage_entry(Token::of(&key).slot(), &key, &[dot], &[], Entry::default());
+        settle(store);
+    };
+    let (mut store, _) = empty_victims(&disk, advance_a_clock);
+    let before = segments(&disk);
+    compact_as(&mut store, &Counters::default());
+    assert_ne!(segments(&disk)[0], before[0]);
+    let clocks = |store: &Store| Vec::from_iter(Slot::all().map(|it| store.clock(it).clone()));
+    let expected = clocks(&store);
+    drop(store);
+    assert!(clocks(&open(&disk).0) == expected);
 }
 
 /// The bytes that each step moves when 3,000 members of one set, or their deletes, lie among much

@@ -103,14 +103,13 @@ impl Index {
         (found, None)
     }
 
-    /// The first hint, from this ID on, whose record is in a victim segment.
-    pub(in crate::storage) fn next_victim_hint(
+    /// The ID of the first hint from this one on, and its head if its record is in a victim segment.
+    pub(in crate::storage) fn next_hint_from(
         &self,
         from: HintId,
         victims: &VictimSegments,
-    ) -> Option<(HintId, HintHead)> {
-        let mut hints = self.hints.range(from..);
-        let old = hints.find(|(_, hint)| victims.has(hint.recorded));
-        old.map(|(id, hint)| (*id, hint.unpack(&self.retired)))
+    ) -> Option<(HintId, Option<HintHead>)> {
+        let (id, hint) = self.hints.range(from..).next()?;
+        Some((*id, victims.has(hint.recorded).then(|| hint.unpack(&self.retired))))
     }
 }

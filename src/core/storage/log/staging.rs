@@ -77,6 +77,8 @@ pub(in crate::storage) struct Staging {
     segment_bytes: u32,
     /// The total size of all records staged since the log was opened.
     pub(in crate::storage) added: u64,
+    /// The part of that in records without a new value, such as deletes.
+    added_without_values: u64,
 }
 
 impl Staging {
@@ -95,7 +97,13 @@ impl Staging {
             pointers: Vec::new(),
             segment_bytes,
             added: 0,
+            added_without_values: 0,
         }
+    }
+
+    /// The total size of the records with a new value that were staged since the log was opened.
+    pub(in crate::storage) fn added_with_values(&self) -> u64 {
+        self.added - self.added_without_values
     }
 
     /// The batch of the last staged record, or of the next one if there is none.
@@ -111,7 +119,11 @@ impl Staging {
     ) -> &[ValuePointer] {
         let mut start = self.open.bytes.len();
         write(RecordWriter::new(&mut self.open.bytes, &mut self.spots));
-        self.added += (self.open.bytes.len() - start) as u64;
+        let len = (self.open.bytes.len() - start) as u64;
+        self.added += len;
+        if self.spots.is_empty() {
+            self.added_without_values += len;
+        }
         // This is a loop because the next segment may already exist and be too short, too.
         while !self.open_fits(segments) {
             start = self.move_last_record(start);

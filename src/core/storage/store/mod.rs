@@ -106,7 +106,7 @@ pub struct Store {
     pub(in crate::storage) unreadable: Unreadable,
     /// The total size of the records that compaction has rewritten.
     pub(in crate::storage) moved_bytes: u64,
-    /// The total size of all other records at the time of the last compaction step.
+    /// The total size of the records with new values after the last compaction step.
     written_at_step: u64,
     pub(in crate::storage) last_pass: Option<PassStart>,
     /// The last segment with data that was given away, until that space is freed.

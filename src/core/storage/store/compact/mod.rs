@@ -7,7 +7,7 @@
 //! 2. Another thread reads the victims into the page cache, and finds their keys, and the tombstones
 //!    that older segments still need (`search`).
 //! 3. In short *steps* between requests, the shard rewrites these tombstones and all keys, deletes
-//!    and hints with data in the victims (`walk`).
+//!    and hints with data in the victims, and then copies the clocks for the checkpoint (`walk`).
 //! 4. The pass waits until the rewritten data are durable, no request reads from the victims, and
 //!    the manifest of the index is past them.
 //! 5. Another thread saves the checkpoint, then removes the victims.
@@ -76,6 +76,11 @@ pub(in crate::storage) enum Cursor {
     /// A slot's delete log, after this dot.
     Deletes(Slot, Option<Dot>),
     Hints(HintId),
+    /// All data are moved. The checkpoint has these records for the slots before `next`.
+    Clocks {
+        next: Option<Slot>,
+        records: Vec<u8>,
+    },
 }
 
 /// The outcome of a compaction step.
@@ -171,10 +176,14 @@ impl Store {
                 let added = self.staging.added;
                 let moved = self.move_some(&victims, &mut cursor);
                 self.moved_bytes += self.staging.added - added;
-                if matches!(moved, Ok(CompactionProgress::Emptied)) {
+                // Its own writes must not count, or compaction would speed itself up.
+                self.written_at_step = self.staging.added_with_values();
+                if let (Ok(CompactionProgress::Emptied), Cursor::Clocks { records, .. }) =
+                    (&moved, &cursor)
+                {
                     // The checkpoint is taken after the last move, so waiting until it is durable
                     // also covers all moved data.
-                    let checkpoint = Box::new(self.checkpoint(&victims, counters()));
+                    let checkpoint = Box::new(self.checkpoint(&victims, records, counters()));
                     (Compaction::Moved { victims, checkpoint, released: false }, moved)
                 } else {
                     (Compaction::Moving(victims, cursor), moved)
@@ -199,8 +208,32 @@ impl Store {
         Compaction::Reading(victims, Arc::new(search))
     }
 
-    /// Builds the checkpoint, as of now, for the log without these victims.
-    fn checkpoint(&self, victims: &VictimSegments, counters: Counters) -> Checkpoint {
+    /// Appends a slot's records for the checkpoint. The slots need not be from the same moment,
+    /// because all their later changes are in the log, which is replayed on top of the checkpoint.
+    fn add_to_checkpoint(&self, slot: Slot, records: &mut Vec<u8>) {
+        let mut spots = Vec::new();
+        let mut put =
+            |write: &dyn Fn(RecordWriter<'_>)| write(RecordWriter::new(records, &mut spots));
+        let clock = self.index.clock(slot);
+        if !clock.is_empty() {
+            put(&|writer| writer.clock(slot, clock));
+        }
+        let mark = self.index.mark(slot);
+        if !mark.is_empty() {
+            put(&|writer| writer.mark(slot, mark));
+        }
+        self.index
+            .range_contexts(slot)
+            .for_each(|range| put(&|writer| writer.range_context(range)));
+    }
+
+    /// Builds the checkpoint for the log without these victims, from the records of all slots.
+    fn checkpoint(
+        &self,
+        victims: &VictimSegments,
+        of_slots: &[u8],
+        counters: Counters,
+    ) -> Checkpoint {
         let (mut records, mut spots) = (Vec::new(), Vec::new());
         let mut put =
             |write: &dyn Fn(RecordWriter<'_>)| write(RecordWriter::new(&mut records, &mut spots));
@@ -211,21 +244,12 @@ impl Store {
         }
         index.refused().for_each(|actor| put(&|writer| writer.refused(actor)));
         put(&|writer| writer.recovering(index.recovering()));
-        for slot in index.touched_from(Slot::FIRST) {
-            let (clock, mark) = (index.clock(slot), index.mark(slot));
-            if !clock.is_empty() {
-                put(&|writer| writer.clock(slot, clock));
-            }
-            if !mark.is_empty() {
-                put(&|writer| writer.mark(slot, mark));
-            }
-            index.range_contexts(slot).for_each(|range| put(&|writer| writer.range_context(range)));
-        }
+        records.extend_from_slice(of_slots);
         // Preserve the highest hint ID, so that no ID is used twice. If that hint is undelivered,
         // its own record does so, and a "hint done" record would delete it.
         let last = HintId(index.next_hint().0 - 1);
         if index.hint(last).is_none() {
-            put(&|writer| writer.hint_done(last));
+            RecordWriter::new(&mut records, &mut spots).hint_done(last);
         }
         let (removed, made_after) =
             (self.segments.removed_with(victims), self.staging.last_staged());
@@ -270,7 +294,7 @@ impl Store {
         // again.
         staying.into_iter().for_each(|segment| self.segments.pin(segment));
         // The first step must not make up for all that was written since the previous pass.
-        self.written_at_step = self.staging.added - self.moved_bytes;
+        self.written_at_step = self.staging.added_with_values();
         if !victims.0.is_empty() {
             self.compaction = Compaction::Moving(victims, Cursor::Tombstones(found));
         }

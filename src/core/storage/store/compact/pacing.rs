@@ -31,8 +31,10 @@ const URGENT_SEGMENT_DIVISOR: u64 = 2;
 const MIN_URGENT_SEGMENTS: u64 = 2;
 /// The minimum budget of a step, in bytes.
 const MIN_STEP_BYTES: u64 = 256;
+/// The most work in a step that no write has earned, even if space is short. It takes up to 1.5 ms.
+const UNEARNED_BYTES_MAX: u64 = 128 << 10;
 /// The maximum work per byte written since the last step. It is enough to keep up with the smallest
-/// values.
+/// values. Deletes earn nothing, because the log cannot grow for long by them alone.
 const WORK_PER_BYTE: u64 = 24;
 /// How many subkeys a step may move when nothing has been written since the last one. In a large
 /// collection each takes several times as long as a plain key.
@@ -128,10 +130,8 @@ impl Store {
     }
 
     /// The budget of the next step. It grows with the garbage and with the write rate.
-    pub(super) fn step_budget(&mut self) -> Budget {
-        // Do not count compaction's own writes, or it would speed itself up.
-        let written = self.staging.added - self.moved_bytes;
-        let new = written - std::mem::replace(&mut self.written_at_step, written);
+    pub(super) fn step_budget(&self) -> Budget {
+        let new = self.staging.added_with_values() - self.written_at_step;
         let step = (u64::from(self.segment_bytes) / 1024).max(MIN_STEP_BYTES);
         // The budget rises to 16 times the base as the garbage reaches 1.5 times its allowance. One
         // segment of garbage is no reason to hurry.
@@ -143,10 +143,10 @@ impl Store {
         let much = (self.garbage_allowance() / 2).max(u64::from(self.segment_bytes));
         let work = step * (1 + 15 * over.min(much) / much);
         let is_too_long = self.index.space().garbage() > self.index.space().live();
-        // Requests wait while a step runs. So without writes, steps stay small, unless space is
-        // short or most of the log is garbage.
+        // Requests wait while a step runs, so without writes the steps stay small.
         let is_urgent = self.lacks_space() || is_too_long;
-        let bytes = if is_urgent { work } else { work.min(step + new * WORK_PER_BYTE) };
+        let unearned = if is_urgent { UNEARNED_BYTES_MAX.max(step) } else { step };
+        let bytes = work.min(unearned + new * WORK_PER_BYTE);
         let earned = new / BYTES_PER_SUBKEY;
         Budget {
             bytes,

@@ -21,6 +21,8 @@ use crate::storage::{Body, HintHead, HintId, Position, Scan, Store, ValuePointer
 
 /// The cost of examining a key, in bytes of a step's budget.
 const LOOKUP_COST: u64 = 64;
+/// The cost of passing a hint that stays, or of copying the clock of a slot.
+const SKIP_COST: u64 = 16;
 /// The cost of rewriting a record, in addition to the bytes of its values.
 const REWRITE_COST: u64 = 256;
 /// The maximum number of keys that are examined before the budget is checked.
@@ -166,11 +168,20 @@ impl Store {
                 };
             }
             Cursor::Hints(from) => {
-                let Some((id, head)) = self.index.next_victim_hint(*from, victims) else {
+                let Some((id, head)) = self.index.next_hint_from(*from, victims) else {
+                    *cursor = Cursor::Clocks { next: Some(Slot::FIRST), records: Vec::new() };
+                    return Ok(true);
+                };
+                budget.spend(head.map_or(Ok(SKIP_COST), |head| self.move_hint(id, head))?);
+                *from = HintId(id.0 + 1);
+            }
+            Cursor::Clocks { next, records } => {
+                let Some(slot) = next.and_then(|it| self.index.touched_from(it).next()) else {
                     return Ok(false);
                 };
-                budget.spend(self.move_hint(id, head)?);
-                *from = HintId(id.0 + 1);
+                self.add_to_checkpoint(slot, records);
+                budget.spend(SKIP_COST);
+                *next = Slot::new(slot.number() + 1);
             }
         }
         Ok(true)
