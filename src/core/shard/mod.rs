@@ -310,7 +310,10 @@ impl Shard {
             return Ok(None);
         }
         let flushed = self.core.store.flush();
-        self.core.tend_index();
+        // A turn may flush twice, and should not take two steps for one batch.
+        if matches!(flushed, Ok(Some(_))) {
+            self.core.tend_index();
+        }
         flushed
     }
 

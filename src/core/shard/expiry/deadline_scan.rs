@@ -9,7 +9,7 @@ use crate::shard::core::Core;
 use crate::storage::Scan;
 
 /// The most entries that one step scans for their deadlines.
-const SCANNED_ENTRIES_MAX: u64 = 4_096;
+const SCANNED_ENTRIES_MAX: u64 = 2_048;
 
 /// Has the store list the deadlines of those slots in which it is this node's turn to remove
 /// something. The store lists only a bounded number by itself.

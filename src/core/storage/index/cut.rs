@@ -183,6 +183,12 @@ impl Cut {
         slots.chain(names).chain(self.state.as_ref().map(Vec::len)).sum::<usize>() as u64
     }
 
+    /// Frees the memory of a cut that has been written.
+    pub(in crate::storage) fn free_copies(&mut self) {
+        self.slots.clear();
+        self.state = None;
+    }
+
     /// Writes the changes as a run, if there are any. Blocks.
     pub(in crate::storage) fn write_run(
         &self,

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringdove_protocol::causality::Dot;
-use ringdove_protocol::ring::{Slot, Token};
+use ringdove_protocol::ring::{SLOTS, Slot, Token};
 
 use super::options::DEADLINE_BYTES;
 use crate::storage::Position;
@@ -127,11 +127,12 @@ impl Deadlines {
 
     /// For each slot that may have deadlines, a time at or before the earliest. `slots` are all slots.
     pub(super) fn by_slot(&self, slots: &BTreeSet<Slot>) -> BTreeMap<Slot, u64> {
-        let mut earliest = self.earliest.clone();
+        let mut earliest = vec![None; usize::from(SLOTS)];
         let mut lower = |slot: Slot, at: u64| {
-            let known = earliest.entry(slot).or_insert(at);
+            let known = earliest[usize::from(slot.number())].get_or_insert(at);
             *known = at.min(*known);
         };
+        self.earliest.iter().for_each(|(slot, at)| lower(*slot, *at));
         let mut values = self.values.iter().map(|(at, token, _)| (*at, *token));
         let mut collections = self.collections.iter().map(|(at, key)| (*at, key.0));
         let first = values.by_ref().take(SAVED_EXACTLY_MAX);
@@ -142,7 +143,7 @@ impl Deadlines {
         if let Some((at, _)) = values.next().into_iter().chain(collections.next()).min() {
             slots.iter().for_each(|slot| lower(*slot, at));
         }
-        earliest
+        Slot::all().zip(earliest).filter_map(|(slot, at)| Some((slot, at?))).collect()
     }
 
     /// Whether a scan lists something that it has found.

@@ -34,7 +34,7 @@ const STOP_REPLAY_BYTES: u64 = 1 << 20;
 /// this many bytes, unless [`Store::limit_unsaved_memory`] allows less.
 const BACKLOG_BYTES_MIN: u64 = 32 << 20;
 /// How many entries one step looks at in order to copy the changed ones, and in order to evict some.
-const COPIED_PER_STEP: usize = 8_192;
+const COPIED_PER_STEP: usize = 4_096;
 const VISITED_PER_STEP: usize = 32_768;
 /// With a tiny cache the steps of a cut are shorter, so that tests meet one that is in progress.
 const CACHE_BYTES_PER_COPIED: u64 = 256;
@@ -233,7 +233,8 @@ impl Store {
     pub fn tend_index(&mut self, counters: impl FnOnce() -> Counters) {
         self.index.continue_naming(COPIED_PER_STEP);
         if self.can_begin_cut() && self.is_cut_due() {
-            self.begin_cut(counters());
+            // That visits every slot, which is enough for one step.
+            return self.begin_cut(counters());
         }
         let by_cache =
             (self.index.options.memory / CACHE_BYTES_PER_COPIED).max(COPIED_PER_STEP_MIN);

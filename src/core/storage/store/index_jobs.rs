@@ -81,7 +81,7 @@ pub struct IndexJobResult {
 
 impl IndexJob {
     /// Runs the job. Blocks until it is done.
-    pub fn run(self) -> IndexJobResult {
+    pub fn run(mut self) -> IndexJobResult {
         let files = &*self.files;
         let run = match &self.work {
             Work::Flush { flush, spare, merged } => flush.run(files, *spare, merged),
@@ -90,6 +90,12 @@ impl IndexJob {
                 room.and_then(|()| merge.run(files, *spare, cancel)).map(Some)
             }
         };
+        if let (Work::Flush { flush, .. }, Ok(_)) = (&mut self.work, &run)
+            && let Some(flush) = Arc::get_mut(flush)
+        {
+            // That takes up to 9 ms, which the shard's thread does not have.
+            flush.cut.free_copies();
+        }
         IndexJobResult { work: self.work, run }
     }
 }
