@@ -30,13 +30,18 @@ impl Shard {
                 && shard.may_still_answer(peer)
                 || !waited_for.contains(&peer) && shard.anti_entropy.rests_with(&shard.core, peer)
         };
-        let in_turn = self.peer_in_turn(&view, &waited_for).filter(|peer| !must_rest(self, *peer));
+        let awaited = self.anti_entropy.next_transition_peer(&waited_for);
+        let ordinary = if awaited.is_none() { self.begin_ordinary_round(&view) } else { None };
+        let in_turn = awaited.or(ordinary).filter(|peer| !must_rest(self, *peer));
+        let sources = self.core.pending_sources(&view, |_| true);
         let mut others = self.peers_out_of_turn(&view, waited_for);
         others.retain(|peer| Some(*peer) != in_turn);
         for peer in in_turn.into_iter().chain(others) {
+            // A handoff needs only clocks. At its pace, summaries could fill a slow link.
+            let compares = ordinary == Some(peer) || sources.contains(&peer);
             // A full node compares and copies nothing. It still hands off its outgoing slots,
             // because dropping them makes room.
-            if self.core.can_accept_pages() {
+            if compares && self.core.can_accept_pages() {
                 self.anti_entropy.begin_rounds(&mut self.core, &view, peer);
             }
             self.outgoing.request_clocks(&mut self.core, &view, peer);
@@ -75,17 +80,9 @@ impl Shard {
             || is_within(self.outgoing.awaited_since(peer), config.anti_entropy_interval)
     }
 
-    /// Chooses the peer whose turn it is. Peers that a replica set change waits for come first.
-    /// From time to time the round goes to the next of all peers, and then also does a share of
-    /// the background work.
-    fn peer_in_turn(
-        &mut self,
-        view: &View,
-        waited_for: &BTreeSet<MemberNumber>,
-    ) -> Option<MemberNumber> {
-        if let Some(peer) = self.anti_entropy.next_transition_peer(waited_for) {
-            return Some(peer);
-        }
+    /// Does a share of the background work, and chooses the next of all peers. While a replica set
+    /// change waits for some peers, only some of the rounds are ordinary ones.
+    fn begin_ordinary_round(&mut self, view: &View) -> Option<MemberNumber> {
         // All of this work may append to the log.
         if self.core.disk_has_room() {
             self.anti_entropy.strip_residuals(&mut self.core);

@@ -58,6 +58,20 @@ fn copies_end_within_the_time_of_their_bytes() {
 }
 
 #[test]
+fn a_handoff_does_not_fill_a_slow_link_with_summaries() {
+    let plot = Plot {
+        bytes_per_second: 250e3,
+        round_trip: Duration::from_millis(1),
+        reads_per_second: Some(3_000.0),
+        shards: 16,
+        slot_stride: 31,
+        ..plot(Cause::Source)
+    };
+    let (_, violations) = History::new(101, plot).run();
+    assert!(violations.is_empty(), "{}", violations[0]);
+}
+
+#[test]
 fn hints_and_pulls_together_keep_to_the_copy_rate() {
     const RATE: u64 = 500_000;
     for cause in [Cause::Hints, Cause::CatchUp, Cause::Join] {
