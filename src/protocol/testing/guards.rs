@@ -205,6 +205,10 @@ pub const INDEX_TESTS: &[(Rule, &str)] = &[
     (Rule::ResetHidesRows, "the_rows_of_a_slot_that_was_reset_stay_hidden"),
 ];
 
+/// A test of `core/shard/tests/keys.rs`, for a rule that random histories need too rarely.
+pub const LIST_TEST: (Rule, &str) =
+    (Rule::NamesEndTogether, "a_sorted_page_skips_no_key_that_only_one_replica_has");
+
 /// Every script that guards a rule. A rule can have several.
 pub fn scripts() -> impl Iterator<Item = (Rule, &'static str)> {
     SCRIPTS_BESIDE_HISTORIES.iter().chain(SCRIPTS_ALONE).copied()
@@ -212,6 +216,6 @@ pub fn scripts() -> impl Iterator<Item = (Rule, &'static str)> {
 
 /// The first test that guards a rule for which the simulator is not relied on.
 pub fn sole_guard(rule: Rule) -> Option<&'static str> {
-    let mut guards = SCRIPTS_ALONE.iter().chain(INDEX_TESTS);
+    let mut guards = SCRIPTS_ALONE.iter().chain(INDEX_TESTS).chain([&LIST_TEST]);
     guards.find(|(other, _)| *other == rule).map(|(_, name)| *name)
 }

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Epoch, Slot, Token};
+use ringdove_protocol::rules::without;
+use ringdove_protocol::testing::guards::LIST_TEST;
 use ringdove_protocol::wire::{
     Basis, ClusterAnswer, FailureCode, Frame, KeyBounds, KeyPage, KeyQuery, Level, Put, Question,
     Request, Response, TypedKeyPage,
@@ -252,6 +254,25 @@ fn range(cluster: &mut Cluster, nodes: &[u16], first: KeyQuery, bounds: &KeyBoun
         query.after = page.next;
     }
     panic!("the list does not end");
+}
+
+#[test]
+fn a_sorted_page_skips_no_key_that_only_one_replica_has() {
+    let first_page = || {
+        let mut plan = Plan { nodes: 3, ..Plan::default() };
+        plan.config.list_steps = 2;
+        let mut cluster = Cluster::new(with_files(plan));
+        cluster.split(&[1], &[2, 3]);
+        for number in 0..6 {
+            write(&mut cluster, 1, number, &format!("a{number}"), Some("v"));
+            write(&mut cluster, 2, 10 + number, &format!("z{number}"), Some("v"));
+        }
+        cluster.heal();
+        let page = sorted_page(&mut cluster, 1, query("", "", 100), &KeyBounds::default());
+        Vec::from_iter(page.keys.iter().map(|it| it.info.key.escape_ascii().to_string()))
+    };
+    assert_eq!(first_page(), ["a0", "a1"]);
+    assert_eq!(without(LIST_TEST.0, first_page), ["a0", "a1", "z0", "z1"]);
 }
 
 #[test]
