@@ -173,6 +173,8 @@ pub(in crate::server) struct Connection {
     pub(super) reserved_input: usize,
     /// The bytes that have been read and written.
     pub(super) transferred: u64,
+    /// The part of them that has been written.
+    pub(super) written: u64,
 }
 
 impl Connection {
@@ -239,6 +241,7 @@ impl Connection {
             room: None,
             reserved_input: 0,
             transferred: 0,
+            written: 0,
         }
     }
 
@@ -748,6 +751,7 @@ impl Connection {
                 Ok(written) => {
                     counters.bytes_out.add(written as u64);
                     self.transferred += written as u64;
+                    self.written += written as u64;
                     self.sent += written;
                     if self.out.is_split() && self.sent == self.out.first().len() {
                         self.out.remove_first();

@@ -87,8 +87,11 @@ impl Driver {
                 room.stall.reset();
                 continue;
             }
-            let progress =
-                Progress { transferred: connection.transferred, has_unread_replies: has_unsent };
+            let progress = Progress {
+                transferred: connection.transferred,
+                written: connection.written,
+                has_unread_replies: has_unsent,
+            };
             let is_overdue = room.stall.is_overdue(progress, now);
             let Some(shortage) = shortage else { continue };
             // A client whose machine does not answer goes at once, so that its room spares a live one.

@@ -40,6 +40,8 @@ pub(super) struct ClientMemory {
     unparsed_peak: AtomicUsize,
     /// The bytes that have been read and written.
     transferred: AtomicU64,
+    /// The part of them that has been written.
+    written: AtomicU64,
     is_write_blocked: AtomicBool,
     is_body_awaited: AtomicBool,
 }
@@ -70,6 +72,7 @@ impl ClientMemory {
             unparsed: AtomicUsize::new(0),
             unparsed_peak: AtomicUsize::new(READ_BUFFER_BYTES - 1),
             transferred: AtomicU64::new(0),
+            written: AtomicU64::new(0),
             is_write_blocked: AtomicBool::new(false),
             is_body_awaited: AtomicBool::new(false),
         };
@@ -142,6 +145,7 @@ impl ClientMemory {
         self.is_write_blocked.store(written.is_pending(), Ordering::Relaxed);
         if let Poll::Ready(bytes) = written {
             self.transferred.fetch_add(bytes as u64, Ordering::Relaxed);
+            self.written.fetch_add(bytes as u64, Ordering::Relaxed);
         }
     }
 
@@ -164,6 +168,7 @@ impl ClientMemory {
             let now = Instant::now();
             let progress = Progress {
                 transferred: self.transferred.load(Ordering::Relaxed),
+                written: self.written.load(Ordering::Relaxed),
                 has_unread_replies: self.is_write_blocked.load(Ordering::Relaxed),
             };
             let is_overdue = stall.is_overdue(progress, now);

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ringdove_io::rt::{self, TcpStream};
+use ringdove_io::rt::TcpStream;
 
 use super::client_memory::ClientMemory;
 
@@ -30,13 +30,6 @@ impl Connection {
     /// Records that the last response on this connection has begun, and has no end of its own.
     pub(super) fn begin_stream(&self) {
         self.is_streaming.store(true, Ordering::Relaxed);
-    }
-
-    /// Lets the client stop reading for any time.
-    pub(super) fn allow_slow_reader(&self) {
-        if let Err(error) = rt::allow_slow_reader(&self.socket) {
-            log::debug!("a stream keeps its time limit: {error}");
-        }
     }
 
     /// Whether [`Connection::begin_stream`] was called.

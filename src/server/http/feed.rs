@@ -105,11 +105,6 @@ async fn open_stream(
     // get their status code.
     let first = source.render(&page_now(context, &source.query).await?)?;
     context.connection.begin_stream();
-    // Unlike another response, an unread stream holds little memory. But the kernel's time limit must
-    // stay if nothing else would notice that its client has vanished.
-    if context.http.sockets.is_watched() {
-        context.connection.allow_slow_reader();
-    }
     let rest = stream::unfold(Some(source), |source| async move {
         let mut source = source?;
         match source.next().await {

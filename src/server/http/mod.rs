@@ -135,6 +135,11 @@ async fn serve_within(
     let Some(_open) = context.connections.join() else { return Ok(()) };
     let socket = stream.socket().clone();
     let registered = context.http.sockets.register(&socket);
+    // The kernel's time limit would also end a client that reads slowly from a large buffer. It must
+    // stay only if nothing else would notice that the client has vanished.
+    if registered.is_some() && context.http.sockets.is_watched() {
+        rt::allow_slow_reader(&socket)?;
+    }
     let from = socket.peer_addr().ok();
     let memory = ClientMemory::new(&context.memory.client_buffers, &access);
     let client = Arc::new(Connection::new(socket.clone(), memory));

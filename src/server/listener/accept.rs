@@ -139,8 +139,7 @@ impl Listener {
         if matches!(caller.access, Access::Unrestricted) && !context.secrets.accepts_plaintext() {
             return rt::timeout(limit, caller.refuse_plain()).await?;
         }
-        // The drivers bound the unread output of their clients. An unread HTTP response holds a share of a
-        // budget for all connections, so it keeps its time limit.
+        // The HTTP front does this itself, for the connections that it watches.
         if caller.front != Front::Http {
             rt::allow_slow_reader(caller.stream.socket())?;
         }

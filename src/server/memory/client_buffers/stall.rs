@@ -4,6 +4,7 @@
 //! the node was waiting for the client.
 
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use super::{Claim, ClientBuffers, SMALL_CLIENT_BYTES};
@@ -16,8 +17,12 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same for reading. The node sees reading only when the client's TCP window opens, and with
 /// Linux's initial receive buffer that takes up to 130 KB.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// A receive buffer grows as its client reads, and then the window opens in steps of 450 KB.
-const GROWN_READ_TIMEOUT: Duration = Duration::from_secs(15);
+/// A receive buffer grows as its client reads, up to 32 MiB. The window then opens when a sixteenth of
+/// it is free, and in steps of at least 450 KB.
+const GROWN_READ_TIMEOUTS: RangeInclusive<Duration> =
+    Duration::from_secs(15)..=Duration::from_secs(64);
+/// A buffer is no larger than what was written to it. Each this many bytes give the client a second.
+const WRITTEN_BYTES_PER_SECOND: u64 = 16 * (32 << 10);
 /// What the kernels take for a client that has never read: Linux's largest send buffer, and the
 /// initial receive buffer.
 const UNREAD_BYTES_MAX: u64 = 9 << 19;
@@ -40,6 +45,8 @@ pub(in crate::server) struct Shortage {
 pub(in crate::server) struct Progress {
     /// The bytes that the node has read from its socket and written to it.
     pub(in crate::server) transferred: u64,
+    /// The part of them that the node has written.
+    pub(in crate::server) written: u64,
     /// Whether the node waits for it to read, and not only to send.
     pub(in crate::server) has_unread_replies: bool,
 }
@@ -78,8 +85,9 @@ impl Progress {
     fn timeout(self) -> Duration {
         match self.has_unread_replies {
             false => SEND_TIMEOUT,
-            true if self.transferred <= UNREAD_BYTES_MAX => READ_TIMEOUT,
-            true => GROWN_READ_TIMEOUT,
+            true if self.written <= UNREAD_BYTES_MAX => READ_TIMEOUT,
+            true => Duration::from_secs(self.written / WRITTEN_BYTES_PER_SECOND)
+                .clamp(*GROWN_READ_TIMEOUTS.start(), *GROWN_READ_TIMEOUTS.end()),
         }
     }
 }
@@ -105,7 +113,7 @@ impl Stall {
             peer.map_or_else(|| "an unknown address".to_owned(), |it| canonical(it).to_string());
         log::warn!(
             "the client at {peer} is disconnected, because it holds {held} bytes of unfinished \
-             requests and unread answers, and has neither sent nor read for seconds while other \
+             requests and unread answers, and has made too little progress while other \
              clients wait for that memory; it should send each request without a pause and read its \
              answers sooner, or else give the node more memory"
         );

@@ -64,7 +64,7 @@ fn a_client_is_overdue_only_without_progress_and_needed_only_after_a_long_wait()
     let at = |seconds| start + Duration::from_secs(seconds);
     let mut stall = Stall::default();
     let overdue = [(0, 0), (5_000, 2), (5_001, 3), (5_002, 4)];
-    let sending = |transferred| Progress { transferred, has_unread_replies: false };
+    let sending = |transferred| Progress { transferred, written: 0, has_unread_replies: false };
     let overdue = overdue.map(|(bytes, seconds)| stall.is_overdue(sending(bytes), at(seconds)));
     assert_eq!(overdue, [false, false, false, true]);
 
@@ -84,17 +84,20 @@ fn a_client_that_reads_40_kb_a_second_is_never_overdue() {
     let first_overdue = |buffered: u64, step: u64| {
         let start = Instant::now();
         let mut stall = Stall::default();
-        (0..100).find(|&seconds| {
+        (0..200).find(|&seconds| {
             let transferred = buffered + seconds * RATE / step * step;
-            let progress = Progress { transferred, has_unread_replies: true };
+            let progress = Progress { transferred, written: transferred, has_unread_replies: true };
             stall.is_overdue(progress, start + Duration::from_secs(seconds))
         })
     };
     assert_eq!(first_overdue(4_250_000, 130_000), None);
-    assert_eq!(first_overdue(50_000_000, 450_000), None);
+    assert_eq!(first_overdue(5_000_000, 450_000), None);
+    assert_eq!(first_overdue(16 << 20, 1 << 20), None);
+    assert_eq!(first_overdue(500_000_000, 2 << 20), None);
     // These do not read at all.
     assert_eq!(first_overdue(4_250_000, u64::MAX), Some(5));
-    assert_eq!(first_overdue(50_000_000, u64::MAX), Some(15));
+    assert_eq!(first_overdue(5_000_000, u64::MAX), Some(15));
+    assert_eq!(first_overdue(500_000_000, u64::MAX), Some(64));
 }
 
 #[test]
