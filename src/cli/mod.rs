@@ -58,6 +58,7 @@ pub fn main() -> ExitCode {
     #[cfg(target_os = "linux")]
     if runs_nodes {
         process::allocator::fit_small_node();
+        process::allocator::limit_owned_pages();
     }
     let start_queues = || log_queue::start(cli.common.timeout_factor, logging::describe_gap);
     let _queues = match runs_nodes.then(start_queues).transpose() {

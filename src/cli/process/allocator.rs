@@ -16,6 +16,8 @@ use crate::server::available_memory;
 const SMALL_NODE_BYTES: u64 = 1 << 30;
 /// The largest free block that the allocator of a small node keeps.
 const KEPT_BLOCK_KIB_MAX: std::ffi::c_long = 1_024;
+/// A thread takes a page back for its own use only while it has fewer than this many of that size.
+const RECLAIMED_PAGES_MAX: std::ffi::c_long = 256;
 /// The stack of the thread that purges. Stacks count against `ulimit -d`.
 const PURGE_STACK_BYTES: usize = 128 << 10;
 
@@ -54,6 +56,16 @@ pub(crate) fn fit_small_node() {
     if is_small && env::var_os("MIMALLOC_ARENA_PURGE_IMMEDIATE_SIZE").is_none() {
         let option = mimalloc::sys::mi_option_arena_purge_immediate_size;
         mimalloc::option_set(option, KEPT_BLOCK_KIB_MAX);
+    }
+}
+
+/// Bounds the partly used pages that a thread owns.
+///
+/// From time to time an allocation visits all of them. Deleting three million members leaves so many
+/// that this would stop a shard for about 10 ms.
+pub(crate) fn limit_owned_pages() {
+    if env::var_os("MIMALLOC_PAGE_MAX_RECLAIM").is_none() {
+        mimalloc::option_set(mimalloc::sys::mi_option_page_max_reclaim, RECLAIMED_PAGES_MAX);
     }
 }
 
