@@ -47,19 +47,23 @@ const BYTES_PER_SUBKEY: u64 = 32;
 /// Such a lookup takes as long as a scan over dozens of rows.
 const SEEKS_PER_STEP: u64 = 512;
 
+/// How many slots a step may copy the clocks of. They lie all over the memory.
+const CLOCKS_PER_STEP: u64 = 2_048;
+
 /// What is left of the work that one step may do.
 #[derive(Debug)]
 pub(super) struct Budget {
     bytes: u64,
     subkeys: u64,
     seeks: u64,
+    clocks: u64,
     /// How many more rows are known to be in the page cache.
     pub(super) checked_rows: usize,
 }
 
 impl Budget {
     pub(super) fn is_used_up(&self) -> bool {
-        self.bytes == 0 || self.subkeys == 0 || self.seeks == 0
+        self.bytes == 0 || self.subkeys == 0 || self.seeks == 0 || self.clocks == 0
     }
 
     pub(super) fn spend(&mut self, bytes: u64) {
@@ -69,6 +73,11 @@ impl Budget {
     /// Spends the lookup of one key, which counts if it may have to ask the runs.
     pub(super) fn spend_on_lookup(&mut self, asks_runs: bool) {
         self.seeks = self.seeks.saturating_sub(asks_runs.into());
+    }
+
+    pub(super) fn spend_on_clock(&mut self, bytes: u64) {
+        self.spend(bytes);
+        self.clocks -= 1;
     }
 
     /// Spends the cost of rewriting a key's entry.
@@ -152,6 +161,7 @@ impl Store {
             bytes,
             subkeys: SUBKEYS_PER_STEP + earned,
             seeks: SEEKS_PER_STEP + earned,
+            clocks: CLOCKS_PER_STEP,
             checked_rows: 0,
         }
     }

@@ -180,7 +180,7 @@ impl Store {
                     return Ok(false);
                 };
                 self.add_to_checkpoint(slot, records);
-                budget.spend(SKIP_COST);
+                budget.spend_on_clock(SKIP_COST);
                 *next = Slot::new(slot.number() + 1);
             }
         }
