@@ -203,6 +203,7 @@ impl Index {
     pub(in crate::storage) fn put_hint(&mut self, id: HintId, head: HintHead) {
         self.next_hint = self.next_hint.max(HintId(id.0 + 1));
         self.space.add_live(hint_bytes(&head));
+        self.save_hint_before_change(id);
         // The ID is already there if compaction has rewritten the hint.
         let before = self.hints.insert(id, PackedHint::new(id, self.recording, head));
         self.drop_hint(before);
@@ -211,6 +212,7 @@ impl Index {
     pub(in crate::storage) fn remove_hint(&mut self, id: HintId) {
         // This record may be the only trace of the ID that is left in the log.
         self.next_hint = self.next_hint.max(HintId(id.0 + 1));
+        self.save_hint_before_change(id);
         let before = self.hints.remove(&id);
         self.space.add_garbage(self.recording, HINT_DONE_BYTES);
         self.space.add_tombstone(self.recording, HINT_DONE_BYTES);

@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use ringdove_protocol::causality::Dot;
@@ -18,10 +19,10 @@ use ringdove_protocol::ring::Slot;
 
 use super::entry::IndexEntry;
 use super::name_changes::{self, Chunk};
-use crate::storage::Position;
 use crate::storage::files::index_files::IndexFiles;
 use crate::storage::runs::NAME_FRONT;
 use crate::storage::runs::run::{Run, RunPlan, RunWriter};
+use crate::storage::{HintId, Position};
 
 /// The changes that no run has yet.
 #[derive(Debug)]
@@ -155,12 +156,33 @@ impl SlotCopy {
     }
 }
 
+/// The part of a manifest that belongs to no slot.
+#[derive(Debug)]
+pub(super) struct ShardCopy {
+    /// What comes before the hints, and what comes after them.
+    pub(super) head: Vec<u8>,
+    pub(super) tail: Vec<u8>,
+    /// The hints that have been copied, in pieces and in any order.
+    pub(super) hints: Vec<Vec<u8>>,
+    /// The IDs that the steps have yet to pass.
+    pub(super) uncopied: Range<HintId>,
+    /// Those of them that were copied early, because they were about to change.
+    pub(super) changed_hints: BTreeSet<HintId>,
+}
+
+impl ShardCopy {
+    /// Its bytes, in order.
+    pub(super) fn pieces(&self) -> impl Iterator<Item = &Vec<u8>> {
+        [&self.head].into_iter().chain(&self.hints).chain([&self.tail])
+    }
+}
+
 /// The state of the index at one moment.
 #[derive(Debug)]
 pub(in crate::storage) struct Cut {
     pub(in crate::storage) number: u64,
     /// The part of the manifest that belongs to no slot; `None` if the cut gets no manifest.
-    pub(super) state: Option<Vec<u8>>,
+    pub(super) state: Option<ShardCopy>,
     /// The records of all range contexts, with which the manifest ends.
     pub(super) range_contexts: Vec<u8>,
     /// The slots whose copies are not complete.
@@ -180,7 +202,10 @@ impl Cut {
             slot.state().chain(&slot.rows).chain(early).map(Vec::len)
         });
         let names = self.names.iter().map(|chunk| chunk.byte_len());
-        slots.chain(names).chain(self.state.as_ref().map(Vec::len)).sum::<usize>() as u64
+        slots
+            .chain(names)
+            .chain(self.state.iter().flat_map(ShardCopy::pieces).map(Vec::len))
+            .sum::<usize>() as u64
     }
 
     /// Frees the memory of a cut that has been written.

@@ -5,7 +5,7 @@
 //! saved only when the log is durable so far, and names the last batch by its number and its link.
 //! Not here: checking that it belongs to a log (`recovery`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use ringdove_protocol::ring::{Slot, Token};
 use ringdove_protocol::types::Subkey;
 
 use super::collections::summary_memory;
-use super::cut::{Cut, Unsaved};
+use super::cut::{Cut, ShardCopy, Unsaved};
 use super::hints::PackedHint;
 use super::packed::PackedKey;
 use super::rows::{UNRESOLVED, put_dot, read_dot};
@@ -135,13 +135,22 @@ impl Cut {
         place.encode(&mut document);
         document.put_varint(self.number);
         put_list(&mut document, runs.iter(), |out, run| run.encode(out));
-        document.extend_from_slice(self.state.as_ref().expect("the cut was taken for a manifest"));
+        let shard = self.state.as_ref().expect("the cut was taken for a manifest");
+        shard.pieces().for_each(|piece| document.extend_from_slice(piece));
         put_list(&mut document, self.slots.values(), |out, slot| {
             slot.state().for_each(|piece| out.extend_from_slice(piece));
         });
         document.extend_from_slice(&self.range_contexts);
         let sealed = MetaFiles::seal(&document);
         files.create(MANIFEST_FILE, &mut |out| out.write_all(&sealed))
+    }
+}
+
+impl PackedHint {
+    /// Appends the hint's part of the manifest.
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.put_varint(self.recorded.into());
+        out.put_byte_string(&self.record);
     }
 }
 
@@ -180,8 +189,8 @@ impl SlotIndex {
 }
 
 impl Index {
-    /// The part of the manifest that belongs to no slot.
-    pub(super) fn encode_shard(&self) -> Vec<u8> {
+    /// The part of the manifest that belongs to no slot. Its hints have yet to be copied.
+    pub(super) fn encode_shard(&self) -> ShardCopy {
         let mut bytes = Vec::new();
         let out = &mut bytes;
         put_list(out, self.retired.actors().iter(), |out, actor| out.put_u64_le(actor.bits()));
@@ -189,13 +198,8 @@ impl Index {
         out.put_byte(self.recovering.into());
         out.put_varint(self.latest_stamp);
         out.put_varint(self.next_hint.0);
-        // Growing by doubling would take up to three times the size of the records.
-        out.reserve(self.hints.values().map(|hint| hint.record.len() + 8).sum());
         out.put_varint(self.hints.len() as u64);
-        for hint in self.hints.values() {
-            out.put_varint(hint.recorded.into());
-            out.put_byte_string(&hint.record);
-        }
+        let head = std::mem::take(out);
         self.space.encode(out);
         put_list(out, self.buckets.0.iter(), |out, ((bucket, slot), count)| {
             out.put_u32_le(*bucket);
@@ -207,7 +211,14 @@ impl Index {
         });
         put_by_slot(out, &self.deadlines.by_slot(&self.touched));
         put_by_slot(out, &self.stored.as_ref().expect("only an index with runs takes cuts").floors);
-        bytes
+        let first = self.hints.keys().next().copied().unwrap_or(self.next_hint);
+        ShardCopy {
+            head,
+            tail: bytes,
+            uncopied: first..self.next_hint,
+            hints: Vec::new(),
+            changed_hints: BTreeSet::new(),
+        }
     }
 
     pub(super) fn encode_range_contexts(&self) -> Vec<u8> {

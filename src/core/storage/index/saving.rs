@@ -1,10 +1,10 @@
 //! Copies the changes of the index into a cut, and notes removals until a run has them.
 //!
 //! A cut is copied in short steps, but must be the state of one moment. So whatever is about to change is
-//! copied first, unless the steps have passed it: the fixed state of a slot, one entry, or one delete of
-//! the delete log.
+//! copied first, unless the steps have passed it: the fixed state of a slot, one entry, one delete of
+//! the delete log, or one hint.
 //!
-//! Invariant: no step and no change takes time in proportion to the size of a slot.
+//! Invariant: no step and no change takes time in proportion to the size of a slot, or to the hints.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -20,9 +20,9 @@ use super::cut::{CopyStage, Cut, SlotCopy, Unsaved};
 use super::entry::IndexEntry;
 use super::rows;
 use super::slots::{Index, SlotIndex};
-use crate::storage::Position;
 use crate::storage::runs::run::Run;
 use crate::storage::runs::{TOKEN_BYTES, row_key};
+use crate::storage::{HintId, Position};
 
 /// The approximate memory of the note that an entry was removed, besides its key's bytes.
 const REMOVAL_BYTES: u64 = 110;
@@ -205,6 +205,35 @@ impl Index {
         }
     }
 
+    /// Must be called before a hint is rewritten or removed.
+    pub(super) fn save_hint_before_change(&mut self, id: HintId) {
+        let Some(copy) = self.cut.as_mut().and_then(|cut| cut.state.as_mut()) else { return };
+        if copy.uncopied.contains(&id)
+            && copy.changed_hints.insert(id)
+            && let Some(hint) = self.hints.get(&id)
+        {
+            let mut bytes = Vec::new();
+            hint.encode(&mut bytes);
+            copy.hints.push(bytes);
+        }
+    }
+
+    /// Copies the next hints. Returns whether all have been copied.
+    fn copy_hints(&mut self, visits: &mut usize) -> bool {
+        let Some(copy) = self.cut.as_mut().and_then(|cut| cut.state.as_mut()) else { return true };
+        let mut bytes = Vec::new();
+        let mut hints = self.hints.range(copy.uncopied.clone());
+        for (id, hint) in hints.by_ref().take(*visits) {
+            if !copy.changed_hints.remove(id) {
+                hint.encode(&mut bytes);
+            }
+            *visits -= 1;
+        }
+        copy.uncopied.start = hints.next().map_or(copy.uncopied.end, |(id, _)| *id);
+        copy.hints.extend(Some(bytes).filter(|it| !it.is_empty()));
+        copy.uncopied.is_empty()
+    }
+
     /// Continues the copy of a slot, until it is complete or no visits are left.
     pub(super) fn copy_slot(&mut self, slot: Slot, visits: &mut usize) {
         let Some(OpenCopy { copy, index, unsaved, rows }) = self.open_copy(slot) else { return };
@@ -223,12 +252,13 @@ impl Index {
 
     /// Copies until about this many entries have been looked at. Returns the cut when it is complete.
     pub(in crate::storage) fn continue_cut(&mut self, mut visits: usize) -> Option<Cut> {
+        let has_hints = self.copy_hints(&mut visits);
         while visits > 0
             && let Some(&slot) = self.cut.as_ref()?.waiting.first()
         {
             self.copy_slot(slot, &mut visits);
         }
-        self.cut.take_if(|cut| cut.waiting.is_empty()).map(|cut| *cut)
+        self.cut.take_if(|cut| has_hints && cut.waiting.is_empty()).map(|cut| *cut)
     }
 
     /// Adds the run of the last cut, whose entries can then be evicted.

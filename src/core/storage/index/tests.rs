@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove_protocol::causality::{Actor, Dot, DotSet, Entry, Value};
+use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Entry, Value};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Slot, Token};
 use ringdove_protocol::rules::without;
@@ -463,7 +463,8 @@ impl Indexed {
             let entries = Vec::from_iter(store.occupied().flat_map(|slot| store.walk(slot, None)));
             let deletes = Vec::from_iter(store.occupied().flat_map(|slot| store.deletes(slot)));
             let names = Vec::from_iter(store.names_from(&[]).filter(|(_, exists)| *exists));
-            (entries, deletes, names, store.entry_count(), store.log_bytes().1)
+            let hints = Vec::from_iter(store.hints().map(|(id, head)| (id, head.key)));
+            (entries, deletes, names, hints, store.entry_count(), store.log_bytes().1)
         };
         let mut resumed = open(&self.disk.copy(0), INDEX);
         assert_eq!(resumed.index_stats().rebuilds, 0);
@@ -500,6 +501,29 @@ fn a_cut_stops_within_a_slot_and_is_of_one_moment_whatever_changes_meanwhile() {
         assert!(steps > 10, "{steps} steps");
         it.check_against_log();
     }
+}
+
+#[test]
+fn a_cut_copies_many_hints_in_steps_although_some_come_and_go() {
+    let mut rng = ChaCha8Rng::seed_from_u64(1);
+    let mut it = Indexed::new(INDEX);
+    let add_hint = |store: &mut Store, number: u32| {
+        let delta = Delta::delete(Dot::new(Actor::new(2, 1), (number + 1).into()), DotSet::EMPTY);
+        store.stage_hint(3, Token::of(&key(number)).slot(), &key(number), delta)
+    };
+    let mut hints = Vec::from_iter((0..5_000).map(|number| add_hint(&mut it.store, number)));
+    (0..200).for_each(|number| it.stage(member(number), true));
+    let mut steps = 0;
+    while !it.step() {
+        steps += 1;
+        assert!(steps < 1_000, "no cut is written");
+        for _ in 0..10 {
+            it.store.stage_hint_done(hints.swap_remove(rng.random_range(0..hints.len())));
+            hints.push(add_hint(&mut it.store, 5_000 + steps));
+        }
+    }
+    assert!(steps > 25, "{steps} steps");
+    it.check_against_log();
 }
 
 #[test]
