@@ -23,7 +23,8 @@ impl Driver {
         }
         let mut buffer = std::mem::take(&mut self.buffer);
         let is_lane = self.sockets.connections.get_mut(at).is_some_and(|it| it.as_lane().is_some());
-        let mut turn = if is_lane { Turn::of_lane() } else { Turn::default() };
+        let mut turn =
+            if is_lane { Turn::of_lane(self.turns.was_round_used_up) } else { Turn::default() };
         for reads in 0.. {
             let pressure = self.sockets.pressure();
             let Some(connection) = self.sockets.connections.get_mut(at) else { break };

@@ -18,6 +18,7 @@ impl Driver {
         self.turns.queue.tick(self.now.elapsed, || mailbox.round_trip() + self.log.fsync_delay());
         let is_shedding = self.shard.is_overloaded();
         let was_shedding = std::mem::replace(&mut self.sockets.overloaded, is_shedding);
+        self.turns.was_round_used_up = self.turns.round.was_over();
         self.turns.round = Turn::of_round();
         if is_shedding && !was_shedding {
             // From now on the excess requests of native clients are refused instead.

@@ -39,10 +39,10 @@ impl Turn {
         Turn::extended_by(self.extra.saturating_sub(used))
     }
 
-    /// The turn of a member's lane. It is longer than all clients get in a round, because its frames
-    /// finish work that has been admitted.
-    pub(super) fn of_lane() -> Self {
-        Turn::extended_by(2 * ROUND)
+    /// The turn of a member's lane. If the clients use up their rounds, it is longer than those, because
+    /// its frames finish work that has been admitted.
+    pub(super) fn of_lane(are_clients_busy: bool) -> Self {
+        Turn::extended_by(if are_clients_busy { 2 * ROUND } else { TURN })
     }
 
     /// Ends the turn early.

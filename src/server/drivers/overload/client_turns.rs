@@ -25,6 +25,8 @@ pub(in crate::server::drivers) struct ClientTurns {
     pub(in crate::server::drivers) queue: FairQueue,
     /// The time of this round for connections that are not in the queue.
     pub(in crate::server::drivers) round: Turn,
+    /// Whether the clients needed all of that time in the last round.
+    pub(in crate::server::drivers) was_round_used_up: bool,
     /// The connections with short pipelines for which that time was over, oldest first, and the same as
     /// a set. They come first in the next round.
     pub(in crate::server::drivers) postponed: VecDeque<usize>,
@@ -48,6 +50,7 @@ impl ClientTurns {
         ClientTurns {
             queue: FairQueue::new(ConcurrencyLimit::new(most, config.shards)),
             round: Turn::default(),
+            was_round_used_up: false,
             postponed: VecDeque::new(),
             is_postponed: foldhash::HashSet::default(),
             allowance: 0,
