@@ -51,7 +51,7 @@ const PACED_READS_MAX: usize = 32;
 /// The most removals in flight, with those that writes have earned.
 const REMOVALS_MAX: usize = 8_192;
 /// The most earned removals that one step begins, unless it must keep up with the writes.
-const EARNED_PER_STEP: usize = 256;
+const EARNED_PER_STEP: usize = 64;
 /// The most expired values that one step looks at, and how many more for each removal that is earned.
 /// Most values are for other replicas to remove.
 const SCANNED_PER_STEP: usize = 1024;
