@@ -57,8 +57,7 @@ pub fn main() -> ExitCode {
     let runs_nodes = matches!(cli.command, Command::Start(_) | Command::Demo(_));
     #[cfg(target_os = "linux")]
     if runs_nodes {
-        process::allocator::fit_small_node();
-        process::allocator::limit_owned_pages();
+        process::allocator::fit_node();
     }
     let start_queues = || log_queue::start(cli.common.timeout_factor, logging::describe_gap);
     let _queues = match runs_nodes.then(start_queues).transpose() {

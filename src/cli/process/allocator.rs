@@ -16,8 +16,8 @@ use crate::server::available_memory;
 const SMALL_NODE_BYTES: u64 = 1 << 30;
 /// The largest free block that the allocator of a small node keeps.
 const KEPT_BLOCK_KIB_MAX: std::ffi::c_long = 1_024;
-/// A thread takes a page back for its own use only while it has fewer than this many of that size.
-const RECLAIMED_PAGES_MAX: std::ffi::c_long = 256;
+/// After this many slow allocations, a thread of a large node visits its pages. mimalloc allows no more.
+const ALLOCATIONS_PER_COLLECT: std::ffi::c_long = 1_000_000;
 /// The stack of the thread that purges. Stacks count against `ulimit -d`.
 const PURGE_STACK_BYTES: usize = 128 << 10;
 
@@ -47,25 +47,26 @@ pub(crate) fn fit_memory_limits() {
     }
 }
 
-/// On a small node, makes the allocator return the memory of a large value as soon as it is freed.
+/// Fits the allocator to the node's memory.
 ///
-/// By default it keeps such memory for some seconds. Under a burst of values of several MiB that is
-/// about 100 MiB, which a larger node can spare, and which saves it the page faults.
-pub(crate) fn fit_small_node() {
-    let is_small = available_memory().is_some_and(|bytes| bytes <= SMALL_NODE_BYTES);
-    if is_small && env::var_os("MIMALLOC_ARENA_PURGE_IMMEDIATE_SIZE").is_none() {
+/// On a small node it returns the memory of a large value as soon as that is freed. By default it keeps
+/// such memory for some seconds. Under a burst of values of several MiB that is about 100 MiB, which a
+/// larger node can spare, and which saves it the page faults.
+///
+/// On a large node it visits the partly used pages of a thread more rarely. After millions of deletes
+/// that stops a shard for about 10 ms. Limiting those pages instead makes freeing much slower.
+pub(crate) fn fit_node() {
+    let set_default = |variable: &str, option, value| {
+        if env::var_os(variable).is_none() {
+            mimalloc::option_set(option, value);
+        }
+    };
+    if available_memory().is_some_and(|bytes| bytes <= SMALL_NODE_BYTES) {
         let option = mimalloc::sys::mi_option_arena_purge_immediate_size;
-        mimalloc::option_set(option, KEPT_BLOCK_KIB_MAX);
-    }
-}
-
-/// Bounds the partly used pages that a thread owns.
-///
-/// From time to time an allocation visits all of them. Deleting three million members leaves so many
-/// that this would stop a shard for about 10 ms.
-pub(crate) fn limit_owned_pages() {
-    if env::var_os("MIMALLOC_PAGE_MAX_RECLAIM").is_none() {
-        mimalloc::option_set(mimalloc::sys::mi_option_page_max_reclaim, RECLAIMED_PAGES_MAX);
+        set_default("MIMALLOC_ARENA_PURGE_IMMEDIATE_SIZE", option, KEPT_BLOCK_KIB_MAX);
+    } else {
+        let option = mimalloc::sys::mi_option_generic_collect;
+        set_default("MIMALLOC_GENERIC_COLLECT", option, ALLOCATIONS_PER_COLLECT);
     }
 }
 
