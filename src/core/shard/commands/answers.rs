@@ -14,6 +14,7 @@ use super::{Coordinator, plain_in_serial};
 use crate::shard::get::Purpose;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest, timeout_ms};
 use crate::shard::put::unmet_with_read;
+use crate::shard::quorum::zones;
 use crate::shard::replies::ReplyTo;
 
 /// The answer of a write that is done, or of one whose outcome is unknown.
@@ -102,12 +103,24 @@ impl Coordinator<'_> {
         // The client's node repeats such a request.
         let is_final = !matches!(reason, FailureReason::ReplyNeedsRoom { .. });
         let response = match job.request.has_written {
-            true => Response::PutReply(put_reply(Outcome::Unknown, (0, 1))),
+            true => {
+                log::debug!("a request in slot {} has ended in part: {reason}", token.slot());
+                let needed = self.nodes_needed(&job.request, token);
+                Response::PutReply(put_reply(Outcome::Unknown, (0, needed)))
+            }
             false => Response::Failure(reason),
         };
         self.core.metrics.unknowns += u64::from(job.request.has_written);
         self.core.metrics.failures += u64::from(is_final && !job.request.has_written);
         self.respond(job.request.reply_to, token, response);
+    }
+
+    /// How many nodes must confirm what a request writes.
+    fn nodes_needed(&self, request: &TypedRequest, token: Token) -> u8 {
+        let level = request.terms.write.map_or(Level::Quorum, |(level, _)| level);
+        let view = self.core.view.as_ref().expect("admitted only with a ring");
+        let needed = zones::needed(view, token.slot(), level, request.terms.options);
+        u8::try_from(needed).unwrap_or(u8::MAX)
     }
 
     /// The level that the client of a request must lower, if it is refused for lack of replicas.
