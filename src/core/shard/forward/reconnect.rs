@@ -141,6 +141,8 @@ impl Reconnect {
             if self.held.is_empty() {
                 self.next_retry = now + RETRY_INTERVAL;
             }
+            // A request behind one with a longer timeout must still be refused in time.
+            self.next_retry = self.next_retry.min(deadline);
             self.held_keys.insert(token);
             self.held_bytes += admitted.request.spec().bytes as u64;
             self.held.push(admitted);
