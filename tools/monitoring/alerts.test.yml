@@ -151,7 +151,9 @@ tests:
       - {series: 'ringdove_findings{job="ringdove", instance="a1", code="member-notices", grade="bad"}', values: 1x30}
       - {series: 'ringdove_findings{job="ringdove", instance="a1", code="hung-disk", grade="bad"}', values: 1x30}
       - {series: 'ringdove_findings{job="ringdove", instance="a1", code="unreadable-value", grade="bad"}', values: 1x30}
-      - {series: 'up{job="ringdove", instance="a2"}', values: 0x30}
+      - {series: 'ringdove_cluster_info{job="ringdove", instance="a2", cluster_id="a"}', values: 1 stale}
+      - {series: 'ringdove_cluster_info{job="ringdove", instance="a3", cluster_id="a"}', values: 1x30}
+      - {series: 'up{job="ringdove", instance="a2"}', values: 1 0x30}
       - {series: 'ringdove_storage_writable{job="ringdove", instance="a3"}', values: 0x30}
       - {series: 'ringdove_member_clock_offset_seconds{job="ringdove", instance="a1", member="a3", id="3"}', values: 90x30}
       - {series: 'ringdove_member_problem{job="ringdove", instance="a1", member="a4", code="hung-disk"}', values: 1x30}
@@ -165,6 +167,32 @@ tests:
           - {labels: '{alertname="RingdoveClocksDiffer"}', value: 1}
           - {labels: '{alertname="RingdoveMemberImpaired"}', value: 1}
           - {labels: '{alertname="RingdoveNeedsOperator"}', value: 1}
+
+  - name: the alerts of one cluster hide none of another in the same job, whose members have the same names
+    interval: 1m
+    input_series:
+      - {series: 'ringdove_cluster_info{job="ringdove", instance="a1", cluster_id="a"}', values: 1x30}
+      - {series: 'ringdove_cluster_info{job="ringdove", instance="a2", cluster_id="a"}', values: 1 stale}
+      - {series: 'ringdove_cluster_info{job="ringdove", instance="b1", cluster_id="b"}', values: 1x30}
+      - {series: 'up{job="ringdove", instance="a2"}', values: 1 0x30}
+      - {series: 'ringdove_storage_writable{job="ringdove", instance="a1"}', values: 0x30}
+      - {series: 'ringdove_notices{job="ringdove", instance="a1", code="unreadable-value", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="b1", code="down", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="b1", code="read-only", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_findings{job="ringdove", instance="b1", code="member-notices", grade="bad"}', values: 1x30}
+      - {series: 'ringdove_member_problem{job="ringdove", instance="a1", member="n4", code="hung-disk"}', values: 1x30}
+      - {series: 'ringdove_member_problem{job="ringdove", instance="b1", member="n4", code="hung-disk"}', values: 1x30}
+      - {series: 'ringdove_member_slow{job="ringdove", instance="a1", member="n5"}', values: 1x30}
+      - {series: 'ringdove_member_slow{job="ringdove", instance="b1", member="n5"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname, code) (ALERTS{alertstate="firing", cluster_id="b"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RingdoveDoctorFails", code="down"}', value: 1}
+          - {labels: '{alertname="RingdoveDoctorFails", code="read-only"}', value: 1}
+          - {labels: '{alertname="RingdoveDoctorFails", code="member-notices"}', value: 1}
+          - {labels: '{alertname="RingdoveMemberImpaired", code="hung-disk"}', value: 1}
+          - {labels: '{alertname="RingdoveMemberSlow"}', value: 1}
 
   - name: such a finding raises an alert if its own rule is silent, as for a member that is not scraped
     interval: 1m

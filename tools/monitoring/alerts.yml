@@ -24,6 +24,14 @@ groups:
         expr: |
           ringdove_findings{grade="bad"} * ignoring (code, grade, cluster_id) group_left (cluster_id) ringdove_cluster_info
           or ignoring (cluster_id) ringdove_findings{grade="bad"}
+      - record: instance:ringdove_member_problem:with_cluster_id
+        expr: |
+          ringdove_member_problem * on (job, cluster, instance) group_left (cluster_id) ringdove_cluster_info
+          or ignoring (cluster_id) ringdove_member_problem
+      - record: instance:ringdove_member_slow:with_cluster_id
+        expr: |
+          ringdove_member_slow * on (job, cluster, instance) group_left (cluster_id) ringdove_cluster_info
+          or ignoring (cluster_id) ringdove_member_slow
 
       - alert: RingdoveNodeDown
         expr: up{job=~".*ringdove.*"} == 0
@@ -62,15 +70,15 @@ groups:
       # The other members report it, so this fires even if the member itself cannot be scraped.
       - alert: RingdoveMemberImpaired
         expr: |
-          max by (job, cluster, member, code) (
-            ringdove_member_problem{code=~"(slow|hung|failing)-disk|stalled.*|link-down|broken-link|no-data-connection"}
+          max by (job, cluster, cluster_id, member, code) (
+            instance:ringdove_member_problem:with_cluster_id{code=~"(slow|hung|failing)-disk|stalled.*|link-down|broken-link|no-data-connection"}
           ) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.member }} of {{ $labels.job }} runs, but cannot do its work: {{ $labels.code }}. `ringdove doctor` names the remedy."
       - alert: RingdoveMemberSlow
-        expr: max by (job, cluster, member) (ringdove_member_slow) > 0
+        expr: max by (job, cluster, cluster_id, member) (instance:ringdove_member_slow:with_cluster_id) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -163,22 +171,25 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} has expired, so clients that check it cannot connect. Renew the file of `--tls-cert`."
       # Every finding that fails `doctor --check`, whatever its code. A finding is left out only while a rule above reports
-      # the same problem, so keep this rule last.
+      # the same problem in the same cluster, so keep this rule last. A node that is down counts for the cluster in which
+      # it was last scraped.
       - alert: RingdoveDoctorFails
         expr: |
           max by (job, cluster, cluster_id, code) (
             instance:ringdove_findings:bad > 0
             unless ignoring (cluster_id) ringdove_notices > 0
             unless on (job, cluster, instance, code)
-              (ringdove_member_problem and on (job, cluster, member, code) ALERTS{alertname="RingdoveMemberImpaired", alertstate="firing"})
-            unless (instance:ringdove_findings:bad{code=~"down|stopped"}
-              and on (job, cluster) ALERTS{alertname="RingdoveNodeDown", alertstate="firing"})
-            unless (instance:ringdove_findings:bad{code="read-only"}
-              and on (job, cluster) ALERTS{alertname="RingdoveStorageReadOnly", alertstate="firing"})
+              (instance:ringdove_member_problem:with_cluster_id
+                and on (job, cluster, cluster_id, member, code) ALERTS{alertname="RingdoveMemberImpaired", alertstate="firing"})
+            unless (instance:ringdove_findings:bad{code=~"down|stopped"} and on (job, cluster, cluster_id)
+              (last_over_time(ringdove_cluster_info[1d]) and on (job, cluster, instance) ALERTS{alertname="RingdoveNodeDown", alertstate="firing"}))
+            unless (instance:ringdove_findings:bad{code="read-only"} and on (job, cluster, cluster_id)
+              (ringdove_cluster_info and on (job, cluster, instance) ALERTS{alertname="RingdoveStorageReadOnly", alertstate="firing"}))
             unless (instance:ringdove_findings:bad{code="clock-differs"}
               and on (job, cluster, cluster_id) ALERTS{alertname="RingdoveClocksDiffer", alertstate="firing"})
-            unless (instance:ringdove_findings:bad{code="member-notices"}
-              and on (job, cluster) ALERTS{alertname=~"Ringdove(NeedsOperator|CredentialFileUnusable|CertificateExpired)", alertstate="firing"})
+            unless (instance:ringdove_findings:bad{code="member-notices"} and on (job, cluster, cluster_id)
+              (ringdove_cluster_info and on (job, cluster, instance)
+                ALERTS{alertname=~"Ringdove(NeedsOperator|CredentialFileUnusable|CertificateExpired)", alertstate="firing"}))
           )
         for: 10m
         labels: {severity: critical}

@@ -105,18 +105,15 @@ fn could_resolve(text: &str) -> bool {
 }
 
 fn unusable(purpose: &str, text: &str, why: &io::Error) -> CliError {
-    let next = match could_resolve(text) {
-        true => {
-            "check the spelling and the DNS record of the name, or write an IP address, like 127.0.0.1:7400"
-        }
-        false => "write HOST:PORT, like 127.0.0.1:7400; port 0 takes any free port",
+    // A service manager does not restart after an invalid setting, but the name server may only be late.
+    let (exit, next) = match could_resolve(text) {
+        true => (
+            Exit::Error,
+            "check the spelling and the DNS record of the name, or write an IP address, like 127.0.0.1:7400",
+        ),
+        false => (Exit::Usage, "write HOST:PORT, like 127.0.0.1:7400; port 0 takes any free port"),
     };
-    CliError::new(
-        Exit::Usage,
-        format!("cannot {purpose} {text:?}: {why}"),
-        "the node did not start",
-        next,
-    )
+    CliError::new(exit, format!("cannot {purpose} {text:?}: {why}"), "the node did not start", next)
 }
 
 #[cfg(test)]
@@ -138,6 +135,12 @@ mod tests {
             waits * Duration::from_secs(10)
         });
         (found.is_ok(), waits)
+    }
+
+    #[test]
+    fn a_name_that_may_resolve_later_is_no_invalid_setting() {
+        let exit = |text| unusable("listen on", text, &io::Error::other("unknown")).exit;
+        assert_eq!([exit("db-0.db:7400"), exit("db:74000")], [Exit::Error, Exit::Usage]);
     }
 
     #[test]
