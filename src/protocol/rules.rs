@@ -529,8 +529,14 @@ rules! {
     NewActorAfterRollback,
     /// A copy follows the delay of its pages, instead of a fixed window and a fixed timeout.
     CopyFollowsDelay,
-    /// A node that replaces a lost member is not ready before that member has left the ring.
+    /// Some node is not ready while a partition has a replica that is gone for good.
     ReadyWithData,
+    /// Some node is not ready while a partition has too few replicas, also if no further one is planned.
+    ReadyWithoutPlan,
+    /// A member that was replaced while it was down counts for no quorum of the members.
+    SucceededHasNoVote,
+    /// The ring is planned again when a member is back whose new replicas have gone to others.
+    PlanForReturned,
     /// A node changes its time only if most of all members agree, and not most of those that answer.
     TimeByMajority,
     /// A node that restarts without a majority goes on with the time that it had.

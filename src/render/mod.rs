@@ -68,9 +68,10 @@ pub(crate) use transactions::{StepResult, committed_json};
 #[cfg(feature = "http")]
 pub(crate) use values::get_json;
 pub(crate) use values::{
-    LiveValue, NumberedValues, bucket_hint, get_form, key_argument, key_command, lookalike,
-    pick_first_command, put_command, put_command_with, put_json, resolve_command, siblings_lines,
-    state_form, versioned_get_json, versioned_put_json, with_version,
+    LiveValue, NumberedValues, bucket_hint, delete_all_command, get_form, key_argument,
+    key_command, lookalike, pick_first_command, put_command, put_command_with, put_json,
+    resolve_command, siblings_lines, state_form, versioned_get_json, versioned_put_json,
+    with_version,
 };
 pub(crate) use watches::{feed_json, feed_text, state_json, state_line};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringdove_protocol::ring::{BucketPattern, BucketPolicy, Level, Policies, RedisSettings};
-use ringdove_protocol::shell;
+use ringdove_protocol::shell::{self, Command};
 use serde::Serialize;
 
 use super::columns::columns;
@@ -151,11 +151,6 @@ pub(crate) fn dropped_flags(old: &BucketPolicy, new: &BucketPolicy) -> Vec<Strin
 
 /// The command that sets this policy.
 pub(crate) fn policy_command(pattern: &BucketPattern, policy: &BucketPolicy) -> String {
-    let flags = String::from_iter(flags_of(policy).iter().map(|flag| format!(" {flag}")));
-    let name = shell::quote(pattern.as_str());
-    // The command would take a name that begins with a dash for a flag.
-    match pattern.as_str().starts_with('-') {
-        true => format!("ringdove bucket set{flags} -- {name}"),
-        false => format!("ringdove bucket set {name}{flags}"),
-    }
+    let set = Command::new("bucket set").argument(pattern.as_str());
+    set.quoted_flags(&flags_of(policy).join(" ")).to_string()
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use ringdove_client::{GetResponse, PutResponse, Versioned};
 use ringdove_protocol::key::{DEFAULT_BUCKET, Key};
-use ringdove_protocol::shell;
+use ringdove_protocol::shell::{self, Command};
 use ringdove_protocol::wire::{Outcome, ShownValue, Source, StoredLease, Version};
 use serde::Serialize;
 
@@ -85,8 +85,16 @@ pub(crate) fn pick_first_command(key: &Key, seen: &[&str]) -> String {
 
 /// The command `ringdove VERB KEY FLAGS` for a shell, with the key's bucket unless that is the
 /// default one.
-pub(crate) fn key_command(verb: &str, key: &Key, flags: &str) -> String {
+pub(crate) fn key_command(verb: &'static str, key: &Key, flags: &str) -> String {
     command_with_key(verb, (key.bucket(), key.key()), "", flags)
+}
+
+/// The commands that delete every key of a bucket.
+pub(crate) fn delete_all_command(bucket: &str) -> String {
+    let keys = Command::new("keys").option("-b", bucket).flags("-o json");
+    // The lines name their bucket, but RINGDOVE_BUCKET would replace it.
+    let delete = Command::new("delete").option("-b", bucket).flags("--lines -");
+    format!("{keys} | {delete}")
 }
 
 /// The key that is shown with the same name as this one of the default bucket, if there is one.
@@ -104,7 +112,7 @@ pub(crate) fn bucket_hint(key: &Key) -> Option<String> {
     ))
 }
 
-/// The command that writes a value to a key. `value` must already be quoted for a shell.
+/// The command that writes a value to a key.
 pub(crate) fn put_command(key: &Key, value: &str) -> String {
     put_command_with(key, value, "")
 }
@@ -115,21 +123,20 @@ pub(crate) fn put_command_with(key: &Key, value: &str, flags: &str) -> String {
 }
 
 pub(super) fn command_with_key(
-    verb: &str,
+    verb: &'static str,
     (bucket, key): (&str, &[u8]),
     value: &str,
     flags: &str,
 ) -> String {
-    let bucket = if bucket == DEFAULT_BUCKET { String::new() } else { shell::option("-b", bucket) };
     let (encoding, key) = key_argument(key);
-    let word = shell::quote(&key);
-    // A dash begins a flag, and at the demo's prompt `@` begins the name of a node.
-    let words = if key.starts_with(['-', '@']) {
-        ["ringdove", verb, encoding, &bucket, flags, "--", &word, value]
-    } else {
-        ["ringdove", verb, encoding, &word, value, &bucket, flags, ""]
-    };
-    words.into_iter().filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
+    let mut command = Command::new(verb).flags(encoding).argument(key);
+    if !value.is_empty() {
+        command = command.argument(value);
+    }
+    if bucket != DEFAULT_BUCKET {
+        command = command.option("-b", bucket);
+    }
+    command.quoted_flags(flags).to_string()
 }
 
 /// Returns the flag that a key needs on a command line (`--key-base64`, or an empty string), and

@@ -38,6 +38,31 @@ fn no_key_is_lost_if_each_disk_is_wiped_as_soon_as_the_last_node_is_ready() {
 }
 
 #[test]
+fn a_node_that_was_replaced_for_lack_of_its_volume_rejoins_when_it_has_that_again() {
+    let mut cluster = Cluster::start(&[1, 1, 2]);
+    put(&cluster.client(0), "kept", "old", Level::All);
+    put(&cluster.client(0), "changed", "old", Level::All);
+    cluster.kill(2);
+    let data = cluster.config(2).data;
+    let volume = data.with_extension("unmounted");
+    fs::rename(&data, &volume).unwrap();
+    cluster.start_node(2);
+    cluster.wait_until_ready(2);
+    put(&cluster.client(0), "changed", "new", Level::All);
+
+    cluster.kill(2);
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&volume, &data).unwrap();
+    let epoch = block_on(cluster.client(0).status()).unwrap().epoch;
+    cluster.start_node(2);
+    cluster.wait_for(0, |it| it.epoch > epoch && it.members == 3 && it.health == "healthy");
+    cluster.wait_until_ready(2);
+    for (key, value) in [("kept", "old"), ("changed", "new")] {
+        assert_eq!(values(&get(&cluster.client(2), key, Level::All).unwrap()), [value]);
+    }
+}
+
+#[test]
 fn a_node_that_has_left_is_not_ready() {
     let cluster = Cluster::start(&[1, 1, 1]);
     let leave = ProposedChange::Leave { member: "n2".to_owned(), lost: false };

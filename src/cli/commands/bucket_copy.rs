@@ -143,8 +143,8 @@ impl BucketCopy<'_> {
                  {from} has them"
             );
             error.next = format!(
-                "repeat those writes; to see what the keys had at the switch:\nringdove export {}",
-                shell::option("-b", *from)
+                "repeat those writes; to see what the keys had at the switch:\n{}",
+                shell::Command::new("export").option("-b", *from)
             );
             error
         };
@@ -180,8 +180,8 @@ impl BucketCopy<'_> {
             error(
                 format!("{keys} conflicting values, and {to} can hold only one value for each key"),
                 format!(
-                    "resolve them first:\nringdove siblings list {}",
-                    shell::option("-b", *from)
+                    "resolve them first:\n{}",
+                    shell::Command::new("siblings list").option("-b", *from)
                 ),
             )
         } else {

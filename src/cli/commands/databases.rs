@@ -7,7 +7,7 @@ use ringdove_io::rt;
 use ringdove_protocol::key::{Key, is_serial_bucket};
 use ringdove_protocol::ring::database_of;
 use ringdove_protocol::ring::steps::SettingChange;
-use ringdove_protocol::shell;
+use ringdove_protocol::shell::Command;
 use ringdove_protocol::wire::{
     ActivityQuery, Answer, ChangeOutcome, ClusterAnswer, ClusterRequest, KeyBounds, Request,
     Response,
@@ -65,8 +65,8 @@ pub(super) async fn map(
             format!(
                 "name a bucket without keys: `ringdove bucket map {database} BUCKET --copy-keys`\n\
                  if {new} has only an interrupted copy, delete its keys first:\n\
-                 ringdove keys {option} -o json | ringdove delete {option} --lines -",
-                option = shell::option("-b", &*new)
+                 {}",
+                render::delete_all_command(&new)
             ),
         ));
     }
@@ -95,7 +95,8 @@ pub(super) async fn map(
             // The same command would now be refused, because the new bucket has keys.
             error.next = format!(
                 "the keys are copied; keep the writers stopped, and when a majority of the members \
-                 is up, run:\nringdove bucket map {database} {new} --yes"
+                 is up, run:\n{}",
+                map_command(database, &new).flags("--yes")
             );
         }
         error
@@ -121,7 +122,7 @@ pub(super) async fn map(
     } else if let Some(has) = hidden_keys(&client, &old, &new).await {
         let undo = output.advice.complete(&match database_of(&old) == Some(database) {
             true => format!("ringdove bucket unmap {database}"),
-            false => format!("ringdove bucket map {database} {old}"),
+            false => map_command(database, &old).to_string(),
         });
         output.note(&format!(
             "the bucket {old} {has} keys, which are now hidden from database {database}; nothing was \
@@ -223,4 +224,8 @@ pub(super) async fn change_setting(
         await_members(client, outcome.epoch, output).await;
     }
     Ok(outcome)
+}
+
+fn map_command(database: impl ToString, bucket: &str) -> Command {
+    Command::new("bucket map").argument(database.to_string()).argument(bucket)
 }

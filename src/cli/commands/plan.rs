@@ -1,6 +1,6 @@
 //! `plan`: previews a ring change without making it.
 
-use ringdove_protocol::shell;
+use ringdove_protocol::shell::{self, Command};
 use ringdove_protocol::wire::{ChangeSet, PlanInfo, ProposedChange};
 
 use crate::cli::args::{Common, Format, PlanArgs, PlanChange};
@@ -69,10 +69,9 @@ fn requested_changes(change: &PlanChange) -> Result<ChangeSet, CliError> {
 
 /// The text that tells the user how to carry out a plan: one command, or several steps.
 fn how_to_apply(id: &str, plan: &PlanInfo, change: &PlanChange) -> String {
-    let apply = |change: &str, lost: bool, words: &[String]| {
-        let words = arguments(words);
-        let lost = if lost { " --lost" } else { "" };
-        format!("To apply: ringdove apply --plan {id} {change}{lost}{words}")
+    let apply = |change: &'static str, lost: bool, words: &[String]| {
+        let apply = Command::new("apply").option("--plan", id).flags(change);
+        format!("To apply: {}", apply.flags(if lost { "--lost" } else { "" }).arguments(words))
     };
     match change {
         PlanChange::Join { weight, .. } => join_steps(plan, *weight),
@@ -86,13 +85,6 @@ fn how_to_apply(id: &str, plan: &PlanInfo, change: &PlanChange) -> String {
         PlanChange::Copies(args) => apply("copies", false, &args.copies),
         PlanChange::Rebalance => apply("rebalance", false, &[]),
     }
-}
-
-/// The positional arguments of a command, quoted and each after a space. `--` comes first if one of
-/// them looks like a flag.
-fn arguments(words: &[String]) -> String {
-    let separator = if words.iter().any(|word| word.starts_with('-')) { " --" } else { "" };
-    words.iter().fold(separator.to_owned(), |all, word| format!("{all} {}", shell::quote(word)))
 }
 
 /// How to start a new node, so that it is in the zone of the plan.
@@ -124,8 +116,8 @@ fn join_steps(plan: &PlanInfo, weight: u32) -> String {
 /// The steps that replace a member by a node that does not run yet. Joins must be manual meanwhile:
 /// otherwise the new node first gets a share of its own, and data moves twice.
 fn replace_steps(plan: &PlanInfo, member: &str, lost: bool) -> String {
-    let lost = if lost { " --lost" } else { "" };
-    let replace = format!("ringdove apply replace{lost}{} NEW", arguments(&[member.to_owned()]));
+    let replace = Command::new("apply replace").flags(if lost { "--lost" } else { "" });
+    let replace = replace.arguments([member, "NEW"]);
     let start = format!("start the new node {}", start_command(plan));
     if plan.manual {
         return format!("To apply:\n  {start}\n  {replace}");

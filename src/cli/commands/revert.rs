@@ -176,13 +176,13 @@ impl Revert<'_> {
         if let Some(key) = &self.key {
             return key_command("revert", key, &times);
         }
-        let prefix = self
-            .args
-            .prefix
-            .iter()
-            .map(|it| format!(" {}", shell::option("--prefix", it.as_encoded_bytes())));
-        let bucket = shell::option("-b", self.args.bucket.name());
-        format!("ringdove revert {times} {bucket}{}", String::from_iter(prefix))
+        let mut revert = shell::Command::new("revert")
+            .quoted_flags(&times)
+            .option("-b", self.args.bucket.name());
+        if let Some(prefix) = &self.args.prefix {
+            revert = revert.option("--prefix", prefix.as_encoded_bytes());
+        }
+        revert.to_string()
     }
 
     fn request(

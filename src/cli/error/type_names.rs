@@ -22,10 +22,13 @@ pub(crate) fn value_noun(value: &TypedValue) -> &'static str {
 
 /// The command that prints a key of this type.
 pub(crate) fn read_command(key: &Key, data_type: DataType) -> String {
-    match data_type {
-        DataType::String => key_command("get", key, ""),
-        other => key_command(&format!("{} list", family(other)), key, ""),
-    }
+    let verb = match data_type {
+        DataType::String => "get",
+        DataType::Hash => "map list",
+        DataType::Set => "set list",
+        DataType::SortedSet => "sorted list",
+    };
+    key_command(verb, key, "")
 }
 
 /// The type of a key, if a request failed because it was for another one.

@@ -4,7 +4,7 @@
 use ringdove_client::{GetResponse, RequestError, Snapshot};
 use ringdove_core::storage::TypedValue;
 use ringdove_protocol::key::Key;
-use ringdove_protocol::shell;
+use ringdove_protocol::shell::Command;
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{Ancestry, CommandError, HistoryError, KeyState, Level, PastMember};
 
@@ -31,8 +31,8 @@ pub(in crate::cli) fn past_error(bucket: &str, error: RequestError) -> CliError 
             "no_history",
             format!(
                 "to keep it from now on, add --history to the flags that `ringdove bucket list` shows:\n\
-                 ringdove bucket set {} --history 7d",
-                shell::quote(bucket)
+                 {}",
+                Command::new("bucket set").argument(bucket).flags("--history 7d")
             ),
         ),
         HistoryError::Preparing => (

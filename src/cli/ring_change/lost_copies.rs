@@ -1,7 +1,7 @@
 //! The notes about replicas that a ring change takes away, for users who have not seen its plan.
 
 use ringdove_protocol::ring::Copies;
-use ringdove_protocol::shell;
+use ringdove_protocol::shell::Command;
 use ringdove_protocol::wire::{MemberInfo, PlacementInfo};
 
 use crate::cli::words::{self, count};
@@ -34,11 +34,8 @@ pub(super) fn of_factor(before: &PlacementInfo, after: &Copies) -> Option<String
             _ => continue,
         });
     }
-    let words = before.copies.to_words();
-    let separator = if words.iter().any(|word| word.starts_with('-')) { "-- " } else { "" };
-    let words = Vec::from_iter(words.iter().map(shell::quote)).join(" ");
-    let undo = format!("to undo this: ringdove apply copies {separator}{words}");
-    (!losses.is_empty()).then(|| format!("{}; {undo}", losses.join("; ")))
+    let undo = Command::new("apply copies").arguments(before.copies.to_words());
+    (!losses.is_empty()).then(|| format!("{}; to undo this: {undo}", losses.join("; ")))
 }
 
 /// Notes on copies for which too few members stay, and on members that stay without data.

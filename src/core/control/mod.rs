@@ -24,6 +24,7 @@
 //! |---|---|
 //! | `routing` | hands each event to the parts that it concerns |
 //! | `reports` | answers questions about the cluster, and changes nothing |
+//! | `readiness` | decides whether this node is ready |
 //! | `recovery` | brings restored, copied and damaged nodes back |
 //! | `discovery` | finds the nodes that gossip does not reach |
 //! | `leader` | drives rebalancing and all other ring changes |
@@ -60,6 +61,7 @@ mod gossip;
 mod leader;
 mod local_node;
 mod problems;
+mod readiness;
 mod recovery;
 pub mod register;
 mod reports;
@@ -95,6 +97,7 @@ pub use gossip::watchdog::{Activity, Watchdog};
 pub use leader::planning::Draft;
 pub use local_node::notice::{CLIENTS_REFUSED, Notice, Severity};
 pub use problems::SECURE;
+pub use readiness::{NodeFacts, Readiness, ShardFacts, Standing, readiness};
 pub use recovery::last_copy::OtherReplicas;
 pub use recovery::roll_call::RollCall;
 

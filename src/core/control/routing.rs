@@ -237,6 +237,7 @@ impl Control {
             Phase::Left(_) => {
                 self.requests.tick(&mut self.core, &self.leadership);
                 self.core.tick_left();
+                self.succession.tick(&mut self.core, &self.leadership);
             }
         }
     }

@@ -83,6 +83,9 @@ impl Ring {
         if self.placement.previous.as_ref().is_some_and(is_invalid) {
             return refuse("its previous copies are invalid");
         }
+        if !self.has_valid_replacements() {
+            return refuse("it records an invalid replacement, or one before the switch");
+        }
         if !self.placement.next_zones.values().all(|zone| is_name(zone)) {
             return refuse("a member's next zone has an invalid name");
         }

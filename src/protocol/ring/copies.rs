@@ -3,13 +3,13 @@
 //! Invariant: [`Settings::copies`](super::Settings) is always the total. Not here: how replica sets
 //! reach their new size (`steps`), and what a step requires in each zone (`handover`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-use super::{Member, MemberNumber, Ring, is_name};
+use super::{Member, MemberNumber, Replacement, Ring, is_name};
 
 /// The most copies that a running cluster can be changed to, in all zones together.
 pub const COPIES_MAX: u8 = 9;
@@ -127,7 +127,7 @@ impl fmt::Display for Copies {
     }
 }
 
-/// What a ring says about copies and zones, beside its released `Settings` and `Member`s.
+/// What a ring says about copies, zones and replacements, beside its released `Settings` and `Member`s.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -142,6 +142,13 @@ pub struct Placement {
     /// Members that hand over their partitions in order to change zones, with their next zones.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub next_zones: BTreeMap<MemberNumber, String>,
+    /// The leaving members that others replace. Since protocol 11.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub replaced: BTreeMap<MemberNumber, Replacement>,
+    /// The members that have lost planned replicas to others, because they were down. The ring is
+    /// planned again when one is back. Since protocol 11.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub planned_around: BTreeSet<MemberNumber>,
 }
 
 impl Placement {

@@ -32,6 +32,7 @@ mod preference;
 pub mod preview;
 mod protocol;
 mod redis;
+mod replacements;
 mod roster;
 mod serving;
 pub mod steps;
@@ -54,6 +55,7 @@ pub use policy::{BadPattern, BucketPattern, BucketPolicy, POLICIES_MAX, Policies
 pub use preference::{BadCoordinator, CoordinatorChoice};
 pub use protocol::{Feature, PROTOCOL_UNSWITCHED};
 pub use redis::{DATABASES, RedisSettings, bucket_of_database, database_of};
+pub use replacements::Replacement;
 pub use roster::{Roster, RosterEntry};
 pub use serving::Unserved;
 #[cfg(test)]

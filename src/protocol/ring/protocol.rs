@@ -54,6 +54,9 @@ pub enum Feature {
     Copying,
     /// Redis commands travel in batches at every level, and with every option.
     BatchedLevels,
+    /// The ring records which member replaces which, and which members it has planned around. A member
+    /// that was replaced while it was down has no vote.
+    Replacements,
 }
 
 impl Feature {
@@ -76,6 +79,7 @@ impl Feature {
         Feature::RedisSettings,
         Feature::Copying,
         Feature::BatchedLevels,
+        Feature::Replacements,
     ];
 
     /// The protocol of the newest feature.
@@ -100,6 +104,7 @@ impl Feature {
             | Feature::Confirmations
             | Feature::RedisSettings => 9,
             Feature::Copying | Feature::BatchedLevels => 10,
+            Feature::Replacements => 11,
         }
     }
 
@@ -135,6 +140,7 @@ impl Feature {
             }
             Feature::Copying => "Copies are slower and show no bytes, and `copy-rate` is refused.",
             Feature::BatchedLevels => "Redis commands at levels other than quorum are slower.",
+            Feature::Replacements => "A replacement that is interrupted may need an operator.",
         }
     }
 }

@@ -16,8 +16,8 @@ pub struct Unserved {
 impl View {
     /// Whether this node reaches fewer members, including itself, than it does not reach.
     pub fn is_in_minority(&self) -> bool {
-        let up = self.ring.members.iter().filter(|member| self.is_up(member.number));
-        2 * up.count() < self.ring.members.len()
+        let up = self.ring.voters().filter(|member| self.is_up(member.number));
+        2 * up.count() < self.ring.voters().count()
     }
 
     /// Whether this node is in a minority that cannot serve a bucket, so that its clients should

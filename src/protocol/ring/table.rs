@@ -168,6 +168,12 @@ impl Ring {
         others
     }
 
+    /// Whether a member has no replica yet, or is to get further ones.
+    pub fn lacks_share(&self, member: MemberNumber) -> bool {
+        self.partitions.iter().any(|partition| partition.awaits(member))
+            || !self.partitions.iter().any(|partition| partition.row.contains(&member))
+    }
+
     /// Whether a member has rejoined with a new node ID: a later one has [taken its place](Member::became).
     pub fn is_reborn(&self, member: &Member) -> bool {
         self.members.iter().any(|other| member.became(other))

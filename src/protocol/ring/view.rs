@@ -8,8 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Member, MemberNumber, NodeId, Ring, Slot};
-use crate::rules::{Rule, holds};
+use super::{MemberNumber, Ring, Slot};
 
 /// This node's opinion of another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -74,22 +73,6 @@ impl View {
     #[inline]
     pub fn is_member(&self) -> bool {
         self.ring.member(self.me).is_some()
-    }
-
-    /// A member that is down, and whose place this node is meant to take: an older one of its name, or
-    /// one whose data it was restored from, with one of the `earlier_ids`.
-    ///
-    /// The cluster has one working member fewer than it seems to until that member has left the ring,
-    /// which it does once all its partitions have another complete replica.
-    pub fn predecessor(&self, earlier_ids: &[NodeId]) -> Option<&Member> {
-        let me = self.ring.member(self.me)?;
-        self.ring.members.iter().rfind(|member| {
-            let is_earlier = member.name == me.name && member.since < me.since
-                || earlier_ids.contains(&member.id);
-            // A rumour that a replaced member is alive may outlast its process.
-            let is_down = member.leaving && member.became(me) || !self.is_up(member.number);
-            is_earlier && is_down && holds(Rule::ReadyWithData)
-        })
     }
 
     /// Whether this node is leaving the ring: it hands over its data, and takes no new hints.

@@ -301,8 +301,7 @@ impl ControlLoop {
         self.control.set_dialled(self.datagrams.failures());
         self.datagrams.update_notices(&self.context.notices);
         self.context.is_unreached.store(self.control.is_unreached(), Ordering::Relaxed);
-        let is_in_place = self.control.is_in_place_of_member();
-        self.context.is_in_place_of_member.store(is_in_place, Ordering::Relaxed);
+        self.context.set_standing(self.control.standing());
     }
 
     /// Periodically tells the machine how much more this node can store, and the shards how much of
@@ -505,7 +504,7 @@ impl ControlLoop {
             }
             Effect::Publish(view) => {
                 // Before the view, or the node would seem ready for a moment.
-                self.context.set_unfinished_replacement(self.control.unfinished_replacement(&view));
+                self.context.set_standing(self.control.standing());
                 // A client that finds the node serving must also get a primary from it.
                 self.publish_topology();
                 self.context.set_ring(Arc::clone(&view.ring));

@@ -1,16 +1,14 @@
 //! Health checks for probes and people.
 //!
-//! Invariant: `live` depends on this node alone, and `ready` only on whether this node does its part. If
-//! they depended on the health of others, one failure could get every node restarted, or taken out of
-//! service. A node that waits for its data gets them whether or not its sources are ready.
+//! Invariant: `live` depends on this node alone. If it depended on the health of others, one failure
+//! could get every node restarted. `control::readiness` decides whether the node is ready.
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
+use ringdove_core::control::{NodeFacts, Readiness, ShardFacts, readiness};
 use ringdove_io::rt;
 use ringdove_protocol::key::Key;
-use ringdove_protocol::wire::gossip::DiskState;
 use ringdove_protocol::wire::{Answer, ClusterHealth, ClusterRequest, Question, Request, Status};
 
 use super::ask::{RequestContext, placement, question};
@@ -129,60 +127,36 @@ async fn live(context: &NodeContext) -> Vec<Check> {
     vec![("shards", shards), ("control", control)]
 }
 
-/// The checks that the node serves requests, and that it has its data, so that the next may be stopped.
-async fn ready(context: &NodeContext) -> Vec<Check> {
-    let gauges = shard_gauges(context, PROBE_TIMEOUT).await;
-    let mut checks = serving(context, &gauges);
-    let recovering: u64 = gauges.iter().flatten().map(|shard| shard.lacks.slots).sum();
-    let data = match context.unfinished_replacement() {
-        Some(why) => Err(why),
-        None if recovering > 0 => {
-            Err(format!("this node has lost data, and is catching up in {recovering} of its slots"))
-        }
-        None => Ok(()),
+/// Collects the facts of this node, and has them judged.
+async fn judge(context: &NodeContext) -> Readiness {
+    let facts = |gauges: ShardGauges| ShardFacts {
+        disk: gauges.disk,
+        is_returning: gauges.is_returning,
+        recovering_slots: gauges.lacks.slots,
     };
-    checks.push(("data", data));
-    checks
+    let gauges = shard_gauges(context, PROBE_TIMEOUT).await;
+    let shards = Vec::from_iter(gauges.into_iter().map(|gauges| gauges.map(facts)));
+    // The view first, because the standing that belongs to it is published before it.
+    let view = context.view();
+    readiness(&NodeFacts {
+        view: view.as_deref(),
+        standing: &context.standing(),
+        shards: &shards,
+        is_disk_hung: context.progress.is_disk_hung(),
+        is_stopping: !context.is_open(),
+    })
 }
 
-fn serving(context: &NodeContext, gauges: &[Option<ShardGauges>]) -> Vec<Check> {
-    let ring = if context.view().is_none_or(|view| view.is_retired) {
-        Err("this node is in no cluster yet".to_owned())
-    } else if context.view().is_some_and(|view| view.ring.member(view.me).is_none()) {
-        Err("this node has left its cluster".to_owned())
-    } else if context.is_in_place_of_member.load(Ordering::Relaxed) {
-        Err("this node is a cluster of its own, in the place of a member of another".to_owned())
-    } else if gauges.iter().flatten().any(|shard| shard.is_returning) {
-        // A rolling restart would stop the next node while the others still do without this one. The wait
-        // ends after a few seconds, whatever they do.
-        Err("this node has restarted, and is taking its keys back".to_owned())
-    } else {
-        Ok(())
-    };
-    let worst = gauges.iter().map(|shard| shard.as_ref().map(|shard| shard.disk));
-    let storage = match worst.max_by_key(|disk| disk.map_or(3, u8::from)) {
-        _ if context.progress.is_disk_hung() => {
-            Err("the disk hangs, so only other members may answer".to_owned())
-        }
-        // A node that is slow stays ready if the others need it, or no node might be.
-        Some(Some(DiskState::Fine)) if context.view().is_some_and(|view| view.is_avoided) => {
-            Err("this node does not store writes in time, and the others do without it".to_owned())
-        }
-        Some(Some(DiskState::Fine)) => Ok(()),
-        Some(Some(DiskState::Full)) => Err("the disk is full, so writes are refused".to_owned()),
-        Some(Some(DiskState::Failed)) => Err("the disk failed, so writes are refused".to_owned()),
-        Some(None) | None => Err("a shard does not answer".to_owned()),
-    };
-    let running = match context.is_open() {
-        true => Ok(()),
-        false => Err("this node is stopping".to_owned()),
-    };
-    vec![("ring", ring), ("storage", storage), ("running", running)]
+/// The checks that the node serves requests, and that it has its data, so that the next may be stopped.
+async fn ready(context: &NodeContext) -> Vec<Check> {
+    let Readiness { ring, storage, running, data } = judge(context).await;
+    vec![("ring", ring), ("storage", storage), ("running", running), ("data", data)]
 }
 
 /// The checks that the node serves requests, and that of the policy of one bucket or of all policies.
 async fn buckets(context: &RequestContext, bucket: Option<&str>) -> Vec<Check> {
-    let mut checks = serving(context, &shard_gauges(context, PROBE_TIMEOUT).await);
+    let Readiness { ring, storage, running, .. } = judge(context).await;
+    let mut checks = vec![("ring", ring), ("storage", storage), ("running", running)];
     let list = Request::Cluster(ClusterRequest::Policies);
     let shows_names =
         bucket.is_some() || context.access.check(&list.spec(), context.clock.wall_ms()).is_ok();

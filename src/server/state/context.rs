@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use ringdove_core::control::Standing;
 use ringdove_io::rt;
 use ringdove_protocol::ring::{NodeId, Ring, View};
 use ringdove_protocol::timeouts::TimeoutFactor;
@@ -71,10 +72,8 @@ pub(in crate::server) struct NodeContext {
     pub(in crate::server) closed: AtomicBool,
     /// Whether the node waits for a cluster, and others do not reach it at its advertised address.
     pub(in crate::server) is_unreached: AtomicBool,
-    /// Whether the node is a cluster of one in the place of a member that has lost its disk.
-    pub(in crate::server) is_in_place_of_member: AtomicBool,
-    /// Why the node is not ready, while it is taking the place of a lost member.
-    pub(in crate::server) unfinished_replacement: Mutex<Option<String>>,
+    /// What the node's readiness depends on beside its view and its shards.
+    pub(in crate::server) standing: Mutex<Standing>,
     /// What the watchdog sees of the node's threads.
     pub(in crate::server) progress: Arc<Progress>,
     /// Multiplies the deadlines at which the node gives up.
@@ -190,13 +189,13 @@ impl NodeContext {
         self.clock_offsets.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(in crate::server) fn set_unfinished_replacement(&self, why: Option<String>) {
-        *self.unfinished_replacement.lock().unwrap_or_else(PoisonError::into_inner) = why;
+    pub(in crate::server) fn set_standing(&self, standing: Standing) {
+        *self.standing.lock().unwrap_or_else(PoisonError::into_inner) = standing;
     }
 
     #[cfg(feature = "http")]
-    pub(in crate::server) fn unfinished_replacement(&self) -> Option<String> {
-        self.unfinished_replacement.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(in crate::server) fn standing(&self) -> Standing {
+        self.standing.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The node ID.

@@ -61,6 +61,7 @@ mod planning;
 #[allow(dead_code, reason = "the simulator uses more of its methods")]
 #[path = "../../../tools/sim/src/random.rs"]
 mod random;
+mod readiness;
 mod replacements;
 mod reports;
 mod restored;

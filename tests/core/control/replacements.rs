@@ -6,17 +6,13 @@ use ringdove_protocol::wire::ProposedChange;
 
 use super::changes::{ask, change, five, go_on_until, leave, ring, settle};
 use super::net::{Net, finding, seconds};
-
-/// Why a member is not ready, if it is not.
-fn unready(net: &Net, place: usize) -> Option<String> {
-    net.machine(place).unfinished_replacement(net.nodes[place].view.as_ref().expect("a member"))
-}
+use super::readiness::unready;
 
 fn member(net: &Net, id: NodeId) -> Option<&Member> {
     ring(net, 0).member_by_id(id)
 }
 
-fn await_admission(net: &mut Net, place: usize) -> Member {
+pub fn await_admission(net: &mut Net, place: usize) -> Member {
     let id = net.nodes[place].disk.id;
     let is_admitted = |net: &Net| net.nodes[place].view.is_some() && member(net, id).is_some();
     assert!(net.run_until(seconds(60.0), is_admitted), "{}", net.waiting(place));

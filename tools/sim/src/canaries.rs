@@ -217,6 +217,10 @@ const WHOLE: &[(Rule, u64)] = &[
     (Rule::HandBack, 2),
 ];
 
+/// The rules of replacing machines.
+const REPLACEMENTS: &[Rule] =
+    &[Rule::ReadyWithData, Rule::ReadyWithoutPlan, Rule::SucceededHasNoVote, Rule::PlanForReturned];
+
 /// The rules that hide a slow node.
 const SLOW: &[Rule] =
     &[Rule::RankByLatency, Rule::HedgeForwards, Rule::YieldKeys, Rule::YieldByHandover];
@@ -324,7 +328,7 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
         _ if WATCHES.contains(&rule) => Profile::Watches,
         _ if OUTAGES.contains(&rule) => Profile::Outages,
         _ if SLOW.contains(&rule) => Profile::Slow,
-        _ if rule == Rule::ReadyWithData => Profile::Replacements,
+        _ if REPLACEMENTS.contains(&rule) => Profile::Replacements,
         _ if HISTORY.contains(&rule) => Profile::History,
         _ if TRANSACTIONS.contains(&rule) => Profile::Transactions,
         _ if ZONES.contains(&rule) => Profile::Zones,

@@ -158,6 +158,12 @@ counts! {
     successors "successors taken in",
     /// Members removed after others had taken over all their partitions.
     gone "predecessors replaced",
+    /// New nodes that were down for a while after they had joined.
+    interrupted_copies "copies interrupted",
+    /// Epochs that an operator has forced.
+    forced_epochs "forced epochs",
+    /// Moments at which all nodes were ready, and the promise of that was checked.
+    promises_checked "checks while all were ready",
     /// Copies that operators gave up because partitions waited for them in vain.
     given_up "copies given up",
     /// Starts of nodes that catch up before they count for reads.

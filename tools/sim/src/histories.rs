@@ -213,8 +213,9 @@ fn repeated_removals_and_nodes_that_were_away_keep_every_promise() {
 
 #[test]
 fn wiping_each_node_when_the_last_is_ready_loses_nothing() {
-    let counts = exercising(0..200, Profile::Replacements, claims!(ok_writes, successors, gone));
-    assert_eq!((counts.excused, counts.given_up), (0, 0));
+    let claims =
+        claims!(ok_writes, successors, gone, interrupted_copies, forced_epochs, promises_checked);
+    exercising(0..200, Profile::Replacements, claims);
 }
 
 #[test]

@@ -31,6 +31,8 @@ pub(crate) struct Node {
     pub(crate) number: MemberNumber,
     /// Whether the node's directory has a ring that names the node.
     pub(crate) joined: bool,
+    /// Whether the node has joined, and has not yet received its first share.
+    pub(crate) is_filling: bool,
     /// One disk for each shard.
     pub(crate) disks: Vec<MemoryDisk>,
     /// The node's process, while it runs.
@@ -196,6 +198,7 @@ impl Node {
         Node {
             number,
             joined: true,
+            is_filling: false,
             disks,
             process: None,
             peer_is_up: BTreeMap::new(),

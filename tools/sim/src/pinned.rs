@@ -68,6 +68,9 @@ const PINNED: &[(Rule, u64)] = &[
     (Rule::NewActorAfterRollback, 2),
     (Rule::CopyFollowsDelay, 0),
     (Rule::ReadyWithData, 0),
+    (Rule::ReadyWithoutPlan, 5),
+    (Rule::SucceededHasNoVote, 0),
+    (Rule::PlanForReturned, 25),
     (Rule::TimeByMajority, 0),
     (Rule::TimeIsSaved, 0),
 ];

@@ -16,7 +16,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringdove_core::storage::{Options, Store};
+use ringdove_core::storage::{MemoryDisk, Options, Store};
 use ringdove_protocol::causality::{Dot, DotSet};
 use ringdove_protocol::ring::{Change, Epoch, MemberNumber, Partition, Ring, Slot};
 
@@ -128,6 +128,30 @@ impl ReplicaSets {
             }
         }
         None
+    }
+
+    /// A write that a quorum of replicas has acknowledged, and the one node that has it on its disk.
+    pub(crate) fn write_on_one_disk(
+        &self,
+        nodes: &Nodes,
+        history: &History,
+    ) -> Option<(OpId, usize)> {
+        let open = |disk: &MemoryDisk| {
+            Store::open(disk.durable_copy(0), self.options).expect("these disks have no faults").0
+        };
+        let stores =
+            Vec::from_iter(nodes.iter().map(|it| Vec::from_iter(it.disks.iter().map(open))));
+        let mut quorums = self.quorums.iter().filter(|quorum| !history.op(quorum.op).excused);
+        quorums.find_map(|&Quorum { slot, dot, op }| {
+            let has = |node: &usize| {
+                let shards = &stores[*node];
+                shards[usize::from(slot.shard(shards.len() as u16))].clock(slot).contains(dot)
+            };
+            match Vec::from_iter((0..nodes.len()).filter(has))[..] {
+                [only] => Some((op, only)),
+                _ => None,
+            }
+        })
     }
 
     /// The clocks that these members have on their disks; `None` if a member that keeps its number

@@ -40,13 +40,9 @@ pub(crate) async fn delete_prefix(
     let bounds = BoundArgs { start: args.start.clone(), end: args.end.clone() };
     let bounds = bounds_of(&bounds, KeyEncoding { key_base64: false })?;
     if prefix.is_empty() && bounds == KeyBounds::default() {
-        // The lines name their bucket, but RINGDOVE_BUCKET would replace it.
-        let bucket = shell::option("-b", bucket);
         return Err(CliError::usage(
             "an empty prefix would delete every key of the bucket",
-            format!(
-                "if you mean that: ringdove keys {bucket} -o json | ringdove delete {bucket} --lines -"
-            ),
+            format!("if you mean that: {}", crate::render::delete_all_command(bucket)),
         ));
     }
     let client = connect(common).await?;

@@ -125,6 +125,8 @@ pub(super) struct Core {
     pub(super) first_ring_from: Option<NodeId>,
     /// When this process became a member, or found that it is one.
     pub(super) member_since: Now,
+    /// The number that this node had, if it has left its cluster while this process ran.
+    pub(super) left_as: Option<MemberNumber>,
     pub(super) next_ring_check: Now,
     /// When a check of the ring needs a tick of its own. The periodic checks wait for other events,
     /// so that an idle node wakes less often.
@@ -184,6 +186,7 @@ impl Core {
             founded,
             first_ring_from: None,
             member_since: Duration::ZERO,
+            left_as: None,
             next_ring_check: Duration::ZERO,
             ring_timer: None,
             next_pull: Duration::ZERO,

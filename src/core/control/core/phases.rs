@@ -55,6 +55,7 @@ impl Core {
         self.effects.push(Effect::Log(log::Level::Warn, sentence));
         self.effects.push(Effect::Dial(Vec::new()));
         if let Phase::Member(members) = &self.phase {
+            self.left_as = Some(members.me);
             // The shards must know, or they would go on with the previous ring.
             let (ring, peers) = (Arc::clone(ring), BTreeMap::new());
             let view = View { ring, peers, ..members.view() };

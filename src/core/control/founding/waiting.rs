@@ -6,13 +6,13 @@
 
 use std::net::SocketAddr;
 
-use ringdove_protocol::shell;
 use ringdove_protocol::wire::datagram::{FounderInfo, FoundingStage, Hello, JoinRefusal};
 
 use super::founders::{Obstacle, Survey};
 use crate::control::event::Dialled;
 use crate::control::gossip::MISSING_AFTER;
 use crate::control::local_node::seeds::Lookup;
+use crate::control::ring_analysis::member_names::doctor_at;
 
 /// The most seeds, addresses of one seed, and obstacles that a message lists.
 const MAX_SHOWN: usize = 12;
@@ -259,9 +259,7 @@ impl Survey<'_> {
     }
 
     fn remedies(self, obstacle: &Obstacle<'_>) -> Vec<String> {
-        let ask = |hello: &Hello| {
-            format!("run `ringdove doctor --endpoint {}`", shell::addr(hello.card.addr))
-        };
+        let ask = |hello: &Hello| format!("run {}", doctor_at(hello.card.addr));
         let remedy = match obstacle {
             Obstacle::Silent(seeds) => return self.seed_remedies(|seed| seeds.contains(&seed)),
             Obstacle::TooFew { needs_more: true, .. } => {

@@ -368,7 +368,7 @@ impl ActorGc {
             let unconfirmed = self.unconfirmed(ring);
             (RetirementBlocker::Unconfirmed(diagnosis.names(&unconfirmed)), unconfirmed)
         } else {
-            (RetirementBlocker::Down(diagnosis.names(&down)), down)
+            (RetirementBlocker::Down(diagnosis.recovery_advice(&down, false)), down)
         };
         Some(Problem::RetiredActors { count, kept }.of(Subject::Members(members)))
     }

@@ -14,7 +14,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 use ringdove_protocol::ring::steps::{
     self, Limits, Newcomer, Progress, Refused, Report, RingChange, advance, advance_preparation,
-    apply_changes, plan_around, record_restores, rename,
+    apply_changes, plan_around, plan_for_returned, record_restores, rename,
 };
 use ringdove_protocol::ring::{MemberNumber, Ring};
 use ringdove_protocol::wire::control::ControlMessage;
@@ -131,6 +131,7 @@ impl RingDriver {
     ///    history takes a step.
     /// 3. Ready nodes join, and partitions are planned again.
     /// 4. Partitions that were meant for a missing member get other goals, if they cannot wait.
+    ///    They are planned again when it is back.
     /// 5. Partitions take the steps that members have reported ready, and leaving members with
     ///    nothing left are removed.
     /// 6. Members get their new names, or actor IDs are retired.
@@ -183,6 +184,7 @@ impl RingDriver {
         }
         members.read_only().for_each(|(number, _)| progress.note_read_only(number));
         let next = plan_around(ring, |number| progress.misses(number), may_own);
+        let next = next.or_else(|| plan_for_returned(ring, up));
         let copies = self.pacing.copies(ring.partitions.len());
         let steps = |departures| advance(ring, &progress, up, Limits { copies, departures });
         let living = core.live_voters();

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 
 use ringdove_protocol::ring::Ring;
 use ringdove_protocol::rules::{Rule, holds};
-use ringdove_protocol::shell;
+use ringdove_protocol::shell::Command;
 use ringdove_protocol::wire::PROTOCOL_MAX;
 use ringdove_protocol::wire::datagram::{
     Expectation, FounderInfo, FoundingStage, Hello, MAX_SEEDS_SHOWN, NodeHistory, Sighting,
@@ -104,11 +104,10 @@ impl LocalNode {
         let (name, zone) = (&member.name, &member.zone);
         let stands = if zone.is_empty() { "no zone".to_owned() } else { format!("zone {zone}") };
         (!given.is_empty() && given != zone && given != final_zone(ring, member)).then(|| {
-            let separator = if given.starts_with('-') { "-- " } else { "" };
-            let arguments = format!("{separator}{} {}", command_name(ring, member.number), shell::quote(given));
+            let change = Command::new("apply zone").argument(command_name(ring, member.number));
             format!(
-                "started with zone {given}, but the ring has {name} in {stands}, and that counts: `ringdove apply zone \
-                 {arguments}` changes it"
+                "started with zone {given}, but the ring has {name} in {stands}, and that counts: {} changes it",
+                change.argument(given).in_backticks()
             )
         })
     }

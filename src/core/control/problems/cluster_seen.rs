@@ -61,7 +61,8 @@ impl ClusterSeen {
     /// How to move this cluster's keys and nodes into the cluster `kept`.
     pub fn merge_into(&self, kept: &ClusterSeen) -> String {
         let addr = self.addr;
-        let (from, to) = (shell::addr(addr), shell::addr(kept.addr));
+        let from = shell::addr(addr);
+        let to = shell::addr(kept.addr);
         // A new node is admitted only if it has the cluster's name.
         let flags = match (kept.name.as_str(), self.name.as_str()) {
             ("", "") => format!("`--seeds {to}`"),

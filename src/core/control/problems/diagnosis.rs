@@ -33,6 +33,8 @@ pub(in crate::control) struct Diagnosis<'a> {
     pub me: &'a LocalNode,
     /// Nodes that were heard lately, this one included, with the IDs that their data had before.
     pub earlier: Vec<(NodeId, &'a [NodeId])>,
+    /// The members whose nodes run under new IDs, and wait to be admitted.
+    pub awaited: Vec<MemberNumber>,
 }
 
 impl Diagnosis<'_> {
@@ -52,10 +54,13 @@ impl Diagnosis<'_> {
         self.down(&Vec::from_iter(self.ring.members.iter().map(|it| it.number)))
     }
 
-    /// The members that count as down, although datagrams or connections show that they run.
+    /// The members that count as down, although datagrams, connections or other members show that they run.
     pub fn running_but_down(&self) -> Vec<MemberNumber> {
+        let has_relay = self.members.others.values().any(RemoteMember::usable);
         let runs = |known: &RemoteMember| {
-            known.is_heard_while_down(self.me.now) || !known.up && self.me.finds_node_at(known.addr)
+            let is_relayed = known.unreachable && known.reached_by_relay && has_relay;
+            known.is_heard_while_down(self.me.now)
+                || !known.up && (is_relayed || self.me.finds_node_at(known.addr))
         };
         self.members
             .others
@@ -75,17 +80,13 @@ impl Diagnosis<'_> {
         names.into_iter().collect()
     }
 
-    pub fn recovery_advice(&self, down: &[MemberNumber], lost: bool) -> RecoveryAdvice {
-        RecoveryAdvice::of(self.ring, down, lost, self.decides)
-    }
-
     /// The advice for partitions that keep extra copies until these down members have caught up.
     pub fn catch_up_advice(&self, down: &[MemberNumber]) -> RecoveryAdvice {
         let replacement = |number: &MemberNumber| self.replacement(self.ring.member(*number)?);
         // Starting a member does not help if its data already runs as another member.
         let start = Vec::from_iter(down.iter().copied().filter(|it| replacement(it).is_none()));
         let replace = down.iter().find_map(replacement).filter(|_| start.is_empty());
-        replace.unwrap_or_else(|| RecoveryAdvice::start(self.ring, &start))
+        replace.unwrap_or_else(|| self.advice_to_start(&start))
     }
 
     /// The later member that probably stands in for one that is down: it was restored from that
@@ -156,6 +157,7 @@ impl Diagnosis<'_> {
             _ if dialled == Some(Dialled::OtherSecret) => Problem::OtherSecret { name, addr },
             _ if dialled == Some(Dialled::NeedsUdp) => Problem::NeedsUdp { name, addr },
             _ if leaves => Problem::LeavingDown { name },
+            _ if self.runs_on_earlier_directory(number) => Problem::EarlierDirectory { name, addr },
             Some(MemberState::Alive) if known.unreachable => {
                 // What a relay said is out of date once this node has lost the other members, too.
                 let has_relay = self.members.others.values().any(RemoteMember::usable);
@@ -168,6 +170,16 @@ impl Diagnosis<'_> {
             _ => Problem::Down { name, addr, back },
         };
         Some(problem.of_member(number).since(known.since))
+    }
+
+    /// Whether the node of a member that is down answers as the member that this one has replaced.
+    pub(super) fn runs_on_earlier_directory(&self, number: MemberNumber) -> bool {
+        let Some(member) = self.ring.member(number) else { return false };
+        let addr = |it: &Member| self.members.others.get(&it.number).map(|known| known.addr);
+        self.ring.members.iter().any(|old| {
+            let old_addr = addr(old).unwrap_or(self.members.local.addr);
+            old.became(member) && self.is_up(old.number) && addr(member) == Some(old_addr)
+        })
     }
 
     /// Why a member that answers does not store writes in time, if it does not.

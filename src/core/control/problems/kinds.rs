@@ -149,6 +149,8 @@ pub(in crate::control) enum Problem {
     AwaitsAdmission { name: String, addr: SocketAddr },
     /// A member has rejoined with a new node ID, and its old ID is leaving.
     Replaced { name: String },
+    /// A member is down, because its node runs on the data directory that it had before.
+    EarlierDirectory { name: String, addr: SocketAddr },
     /// A member may have forgotten votes.
     VotesLost { name: String, way: Rejoin },
     /// A member says that it cannot lead.
@@ -267,7 +269,7 @@ pub(in crate::control) enum RetirementBlocker {
     /// A member that left while it was down.
     Away(String),
     /// Members that are down.
-    Down(Vec<String>),
+    Down(RecoveryAdvice),
     /// Members that have not confirmed that they have fenced the actor IDs.
     Unconfirmed(Vec<String>),
 }
@@ -332,6 +334,7 @@ impl Problem {
             Problem::LeavingDown { .. } => "leaving-down",
             Problem::AwaitsAdmission { .. } => "awaits-admission",
             Problem::Replaced { .. } => "replaced",
+            Problem::EarlierDirectory { .. } => "earlier-directory",
             Problem::VotesLost { .. } => "votes-lost",
             Problem::CannotLead { .. } => "cannot-lead",
             Problem::ReadOnly { .. } => "read-only",
@@ -376,6 +379,7 @@ impl Problem {
             | Problem::MissedWrites { .. }
             | Problem::AwaitsAdmission { .. }
             | Problem::Replaced { .. }
+            | Problem::EarlierDirectory { .. }
             | Problem::LeavingWithHints { .. }
             | Problem::LeftWhileDown { .. }
             | Problem::RetiredActors {
@@ -536,8 +540,8 @@ pub(in crate::control) enum Stall {
     },
     /// A step needs members that are down. Their zones are named if copies are counted by zone.
     Blocked { zones: Vec<String>, down: Vec<String>, back: RecoveryAdvice },
-    /// The new replica leaves the rest of its disk to clients.
-    NoRoom(String),
+    /// The new replica leaves the rest of its disk to clients. `member` is how a command names it.
+    NoRoom { name: String, member: String },
     /// Rebalancing is paused.
     Paused,
     /// Extra copies are kept for members that are down.
@@ -560,7 +564,7 @@ impl Stall {
             Stall::NewcomerDown { .. } | Stall::ReplicasDown { .. } | Stall::Blocked { .. } => {
                 "rebalancing-stuck"
             }
-            Stall::NoRoom(_) => "no-room",
+            Stall::NoRoom { .. } => "no-room",
             Stall::Paused => "paused",
             Stall::KeptFor { .. } | Stall::Deletes { .. } => "old-copies",
             Stall::Copies(_) | Stall::CatchesUp(_) | Stall::Collects | Stall::Turn => "rebalancing",
@@ -572,7 +576,7 @@ impl Stall {
             Stall::NewcomerDown { .. }
             | Stall::ReplicasDown { .. }
             | Stall::Blocked { .. }
-            | Stall::NoRoom(_) => Severity::Bad,
+            | Stall::NoRoom { .. } => Severity::Bad,
             _ => Severity::Waits,
         }
     }

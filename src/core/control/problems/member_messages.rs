@@ -5,11 +5,10 @@
 use std::time::Duration;
 
 use ringdove_protocol::ring::Feature;
-use ringdove_protocol::shell;
 use ringdove_protocol::wire::PROTOCOL_MAX;
 
 use super::kinds::{ClockEffect, Holdback, Problem};
-use crate::control::ring_analysis::member_names::listed;
+use crate::control::ring_analysis::member_names::{doctor_at, listed};
 
 /// The fact, the effect and the remedy of a problem; `None` if its text is not in this module.
 pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
@@ -39,7 +38,7 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
         Problem::NoticesOfMember { name, addr, codes, .. } => (
             format!("{name} reports: {}.", codes.join(", ")),
             "",
-            format!("For the details: `ringdove doctor --endpoint {}`.", shell::addr(*addr)),
+            format!("For the details: {}.", doctor_at(*addr)),
         ),
         Problem::Moved { from, to, names } => (
             format!("This node has moved from {from} to {to}, and has not found {}.", listed(names)),

@@ -4,14 +4,15 @@
 
 use std::time::Duration;
 
-use ringdove_protocol::shell;
+use ringdove_protocol::shell::{self, Command};
 use ringdove_protocol::wire::gossip::DiskState;
 
 use super::kinds::{Problem, Rejoin, RetirementBlocker, Stall};
 use crate::control::gossip::two_rings;
-use crate::control::ring_analysis::member_names::{counted, listed};
+use crate::control::ring_analysis::member_names::{counted, doctor_at, listed};
 
-const ALL_MEMBERS_NEEDED: &str = "Start the members that are down, or remove them from the ring.";
+const ALL_MEMBERS_NEEDED: &str =
+    "Bring back the members that are down, or remove them from the ring.";
 
 /// A problem in words. Each part is one or two sentences, or empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -108,9 +109,8 @@ impl Problem {
                     .effect("Reads and writes need no leader.")
                     .remedy(match running.as_slice() {
                         [] => format!(
-                            "Start members until most answer. If most are gone for good: `ringdove force-epoch --left {} \
-                             --others-are-gone`.",
-                            left.join(",")
+                            "Start members until most answer. If most are gone for good: {}.",
+                            force_epoch(left).in_backticks()
                         ),
                         _ => format!("{} {} running: mend the connection first.", listed(running), are(running)),
                     })
@@ -121,9 +121,9 @@ impl Problem {
             ))
             .effect("Reads and writes need no leader.")
             .remedy(format!(
-                "Start {} on the old data directory. If that is lost: `ringdove force-epoch --left {} --others-are-gone`.",
+                "Restart {} on the old data directory. If that is lost: {}.",
                 gone.join(", "),
-                left.join(",")
+                force_epoch(left).in_backticks()
             )),
             Problem::NoLeaderYet => {
                 Words::fact("No leader yet: the oldest reachable member is waiting for an older member to return.")
@@ -141,14 +141,15 @@ impl Problem {
                     .remedy(ALL_MEMBERS_NEEDED)
             }
             Problem::HistoryLacksRoom { full, bucket } => {
-                let bucket = bucket.as_ref().map_or("BUCKET".to_owned(), |it| format!("'{it}'"));
+                let unset = Command::new("bucket unset").argument(bucket.as_deref().unwrap_or("BUCKET"));
                 Words::fact(format!(
                     "A bucket's new history waits: there is no room for its versions on {}.",
                     listed(full)
                 ))
                 .effect("The remaining space is kept for clients' writes. The past cannot be read yet.")
                 .remedy(format!(
-                    "Free some space, or add a node. Or set the policy without `--history`, or remove it: `ringdove bucket unset {bucket}`."
+                    "Free some space, or add a node. Or set the policy without `--history`, or remove it: {}.",
+                    unset.in_backticks()
                 ))
             }
             Problem::HistoryNotPruned { down } => {
@@ -233,7 +234,7 @@ impl Problem {
             Problem::RollbackWaits { at } => {
                 Words::fact("Restored members wait, because others have joined since their backups.")
                     .effect("Only a part of the keys would go back.")
-                    .remedy(format!("For the choices: `ringdove doctor --endpoint {}`.", shell::addr(*at)))
+                    .remedy(format!("For the choices: {}.", doctor_at(*at)))
             }
             Problem::NotAMember { node } => {
                 Words::fact(format!("{node} is not a member, but sends heartbeats. It is ignored."))
@@ -286,11 +287,15 @@ impl Problem {
                 Words::fact(format!("{name} rejoined with a new node ID."))
                     .effect("Its old ID is removed once its partitions have other replicas.")
             }
+            Problem::EarlierDirectory { name, addr } => {
+                Words::fact(format!("{name} ({addr}) runs on a data directory that it had before it was replaced."))
+                    .effect("It hands that data over, and then rejoins by itself.")
+            }
             Problem::VotesLost { name, way } => votes_lost(name, way),
             Problem::CannotLead { name, addr } => {
                 Words::fact(format!("{name} reports that it cannot lead."))
                     .effect("It reaches too few members, or its disk fails. Another member leads.")
-                    .remedy(format!("For the reason: `ringdove doctor --endpoint {}`.", shell::addr(*addr)))
+                    .remedy(format!("For the reason: {}.", doctor_at(*addr)))
             }
             Problem::ReadOnly { name, disks } => read_only(name, *disks),
             Problem::ExpiryBacklog { name, seconds } => expiry_backlog(name, *seconds),
@@ -349,13 +354,11 @@ impl Problem {
             }
             Problem::LeftWhileDown { name, id, is_rolled_back: true } => {
                 Words::fact(format!("{name} joined after the backups to which the cluster was rolled back."))
-                    .remedy(format!("Start it with an empty data directory, or forget it: `ringdove apply leave {id} --lost`."))
+                    .remedy(format!("Start it with an empty data directory, or forget it: {}.", give_up(id)))
             }
             Problem::LeftWhileDown { name, id, .. } => {
                 Words::fact(format!("{name} was removed while it was down; its disk may have the only copy of some writes."))
-                    .remedy(format!(
-                        "Start it with --restored. If its disk is lost: `ringdove apply leave {id} --lost`."
-                    ))
+                    .remedy(format!("Start or restart it with --restored. If its disk is lost: {}.", give_up(id)))
             }
             Problem::RetiredActors { count, kept } => {
                 let words = Words::fact(format!("{count} retired actor IDs remain."))
@@ -364,10 +367,7 @@ impl Problem {
                     RetirementBlocker::Away(name) => {
                         words.remedy(format!("They are kept for {name}, which was removed while it was down."))
                     }
-                    RetirementBlocker::Down(down) => words.remedy(format!(
-                        "Start {}, or remove members that are gone for good.",
-                        down.join(", ")
-                    )),
+                    RetirementBlocker::Down(back) => words.remedy(back.words()),
                     RetirementBlocker::Unconfirmed(members) if members.is_empty() => words,
                     RetirementBlocker::Unconfirmed(members) => words.remedy(format!(
                         "If this lasts, check {}: a read-only member, or one with undelivered hints, keeps them.",
@@ -440,6 +440,14 @@ const WRONG_SIDE: &str = "Compare `ringdove ring` on both. Stop the wrong side, 
 /// How a cluster of one joins another cluster and keeps its data.
 const JOIN: &str = "To join: stop this node, move its data directory away, start it again, then `ringdove import OLD-DIRECTORY`.";
 
+fn force_epoch(left: &[String]) -> Command {
+    Command::new("force-epoch").option("--left", left.join(",")).flags("--others-are-gone")
+}
+
+fn give_up(id: &str) -> String {
+    Command::new("apply leave").argument(id).flags("--lost").in_backticks()
+}
+
 fn capital(text: &str) -> String {
     let mut letters = text.chars();
     letters.next().map_or_else(String::new, |first| first.to_uppercase().chain(letters).collect())
@@ -458,11 +466,14 @@ fn votes_lost(name: &str, way: &Rejoin) -> Words {
         Words::fact(format!("The disk of {name} is older than it was, so votes may be missing."))
             .effect("It has no vote on ring changes.");
     match way {
-        Rejoin::Restart => words.remedy(format!("Restart {name}: it rejoins with a new node ID, and keeps its data.")),
-        Rejoin::KeepId => words.remedy("If all members were restored at once, start them again with --keep-id."),
+        Rejoin::Restart => words
+            .remedy(format!("Restart {name}: it rejoins with a new node ID, and keeps its data.")),
+        Rejoin::KeepId => {
+            words.remedy("If all members were restored at once, start them again with --keep-id.")
+        }
         Rejoin::Force(rest) => words.remedy(format!(
-            "Stop {name}, run `ringdove force-epoch --left {} --others-are-gone` on another member, then start {name}.",
-            rest.join(",")
+            "Stop {name}, run {} on another member, then start {name}.",
+            force_epoch(rest).in_backticks()
         )),
     }
 }
@@ -545,12 +556,13 @@ fn stalled(partitions: &str, one: bool, stall: &Stall) -> Words {
                 ))
                 .remedy(back.words())
         }
-        Stall::NoRoom(name) => Words::fact(format!(
+        Stall::NoRoom { name, member } => Words::fact(format!(
             "{partitions} cannot finish rebalancing: the disk of {name} has no room for more."
         ))
         .effect("The space that is left is kept for clients' writes.")
         .remedy(format!(
-            "Free some space, or add a node. Or `ringdove abort`, which returns what {name} has received to the members that are up. Or `ringdove apply leave {name}`."
+            "Free some space, or add a node. Or `ringdove abort`, which returns what {name} has received to the members that are up. Or {}.",
+            Command::new("apply leave").argument(member).in_backticks()
         )),
         Stall::Paused => Words::fact(format!(
             "{partitions} {} because rebalancing is paused.",

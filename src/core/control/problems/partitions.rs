@@ -14,6 +14,7 @@ use super::diagnosis::Diagnosis;
 use super::kinds::{Problem, Stall};
 use super::{Found, Subject};
 use crate::control::event::Now;
+use crate::control::ring_analysis::member_names::command_name;
 use crate::control::ring_analysis::step_times::StepTimes;
 
 /// What a partition waits for.
@@ -83,7 +84,10 @@ impl Diagnosis<'_> {
                 let back = self.recovery_advice(down, true);
                 (Stall::Blocked { zones, down: names(down), back }, down.clone())
             }
-            Wait::NoRoom(newcomer) => (Stall::NoRoom(self.name(*newcomer)), vec![*newcomer]),
+            Wait::NoRoom(newcomer) => {
+                let member = command_name(self.ring, *newcomer);
+                (Stall::NoRoom { name: self.name(*newcomer), member }, vec![*newcomer])
+            }
             Wait::Paused => (Stall::Paused, Vec::new()),
             Wait::KeptFor(down) => {
                 let back = self.catch_up_advice(down);

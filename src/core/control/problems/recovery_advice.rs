@@ -1,15 +1,17 @@
 //! Advice on how to bring back members that are down, or to do without them. Its commands run as
 //! printed.
 //!
-//! Invariant: nothing is advised that was done already, and no ring change unless it could be
-//! decided.
+//! Invariants: nothing is advised that was done already, and no ring change unless it could be
+//! decided. Nobody is told to start a node that is known to run.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use ringdove_protocol::ring::{MemberNumber, NodeId, Ring};
+use ringdove_protocol::ring::{MemberNumber, NodeId};
+use ringdove_protocol::shell::Command;
 
-use crate::control::ring_analysis::member_names::{command_name, name};
+use super::diagnosis::Diagnosis;
+use crate::control::ring_analysis::member_names::command_name;
 
 /// A member that can replace the one that is down.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,9 +25,10 @@ struct Heir {
 /// What can be done about members that are down.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::control) struct RecoveryAdvice {
-    /// The names of the members to start again. A member that has rejoined with a new node ID
-    /// cannot be started.
+    /// The names of the members to start again.
     start: Vec<String>,
+    /// The names of the members that run, but do not answer this node.
+    reconnect: Vec<String>,
     /// The members that can be removed instead, as commands name them.
     remove: Vec<String>,
     /// Whether removing them gives up data that only they have.
@@ -33,36 +36,41 @@ pub(in crate::control) struct RecoveryAdvice {
     heir: Option<Box<Heir>>,
 }
 
-impl RecoveryAdvice {
-    /// The advice for these down members. `lost` says that data that only they have is waited for,
-    /// and `decides` that the ring can be changed.
-    pub fn of(ring: &Ring, down: &[MemberNumber], lost: bool, decides: bool) -> Self {
-        let is_reborn = |number: &MemberNumber| {
-            ring.member(*number).is_some_and(|member| ring.is_reborn(member))
+impl Diagnosis<'_> {
+    /// The advice for these down members. `lost` says that data that only they have is waited for.
+    pub fn recovery_advice(&self, down: &[MemberNumber], lost: bool) -> RecoveryAdvice {
+        let running = self.running_but_down();
+        let is_removable = |number: &&MemberNumber| {
+            let leaves = self.ring.member(**number).is_none_or(|member| member.leaving);
+            let is_done = if lost { self.ring.lost.contains(number) } else { leaves };
+            let needs_nothing = running.contains(number) || !lost && self.awaited.contains(number);
+            self.decides && !is_done && !needs_nothing
         };
-        if !decides {
-            return RecoveryAdvice::start(ring, down);
-        }
-        let done = |number: &MemberNumber| {
-            let leaves = ring.member(*number).is_none_or(|member| member.leaving);
-            if lost { ring.lost.contains(number) } else { leaves }
+        let remove = down.iter().filter(is_removable).map(|it| command_name(self.ring, *it));
+        let remove = BTreeSet::from_iter(remove).into_iter().collect();
+        RecoveryAdvice { remove, lost, ..self.advice_to_start(down) }
+    }
+
+    /// The advice to bring these members back, without an alternative.
+    pub(super) fn advice_to_start(&self, down: &[MemberNumber]) -> RecoveryAdvice {
+        let running = self.running_but_down();
+        // The node of such a member has another ID now, and starting it would not bring this one back.
+        let has_new_id = |number: &MemberNumber| {
+            self.awaited.contains(number)
+                || self.runs_on_earlier_directory(*number)
+                || self.ring.member(*number).is_some_and(|member| self.ring.is_reborn(member))
         };
-        let back = down.iter().filter(|number| !is_reborn(number));
-        let others = down.iter().filter(|number| !done(number));
+        let absent = down.iter().copied().filter(|number| !has_new_id(number));
+        let (reconnect, start): (Vec<_>, Vec<_>) = absent.partition(|it| running.contains(it));
         RecoveryAdvice {
-            start: sorted(back.map(|number| name(ring, *number))),
-            remove: sorted(others.map(|number| command_name(ring, *number))),
-            lost,
-            heir: None,
+            start: self.names(&start),
+            reconnect: self.names(&reconnect),
+            ..RecoveryAdvice::default()
         }
     }
+}
 
-    /// The advice to start these members, without an alternative.
-    pub fn start(ring: &Ring, down: &[MemberNumber]) -> Self {
-        let start = sorted(down.iter().map(|it| name(ring, *it)));
-        RecoveryAdvice { start, ..RecoveryAdvice::default() }
-    }
-
+impl RecoveryAdvice {
     /// The advice for a member whose data has joined again as another member, which runs at `addr`.
     pub fn replace(old: NodeId, new: NodeId, addr: SocketAddr) -> Self {
         RecoveryAdvice {
@@ -74,36 +82,45 @@ impl RecoveryAdvice {
     /// The advice as sentences.
     pub fn words(&self) -> String {
         if let Some(Heir { addr, old, new }) = self.heir.as_deref() {
+            let replace =
+                Command::new("apply replace").arguments([old, new].map(NodeId::to_string));
             return format!(
-                "Unless it will return, let {addr} replace it: `ringdove apply replace {old} {new}`. Add --lost if its disk is gone."
+                "Unless it will return, let {addr} replace it: {}. Add --lost if its disk is gone.",
+                replace.in_backticks()
             );
         }
-        let (start, remove) = (self.start.join(", "), self.remove.join(" "));
-        let (its, it_is, it) = match self.start.len() {
-            0 | 1 => ("its disk is", "it is", "it"),
-            _ => ("their disks are", "they are", "they"),
-        };
-        match (self.start.is_empty(), self.remove.is_empty(), self.lost) {
-            (true, true, _) | (true, false, false) => {
-                "Other members take over by themselves.".to_owned()
+        let mut sentences = Vec::new();
+        if !self.reconnect.is_empty() {
+            sentences.push(format!("Mend the connection to {}.", self.reconnect.join(", ")));
+        }
+        if !self.start.is_empty() {
+            sentences.push(format!("Start {}.", self.start.join(", ")));
+        }
+        sentences.extend(self.removal());
+        if sentences.is_empty() {
+            return "Other members take over by themselves.".to_owned();
+        }
+        sentences.join(" ")
+    }
+
+    /// How to do without the members, if that needs an operator.
+    fn removal(&self) -> Option<String> {
+        if self.remove.is_empty() {
+            return None;
+        }
+        let leave = Command::new("apply leave").arguments(&self.remove);
+        let leave = leave.flags(if self.lost { "--lost" } else { "" }).in_backticks();
+        match (self.start.len(), self.lost) {
+            (0, false) => None,
+            (0, true) => Some(format!("If its old data is gone for good: {leave}.")),
+            (1, false) => Some(format!("If it is gone for good: {leave}.")),
+            (_, false) => Some(format!("If they are gone for good: {leave}.")),
+            (1, true) => Some(format!("If its disk is lost: {leave} gives up data only it had.")),
+            (_, true) => {
+                Some(format!("If their disks are lost: {leave} gives up data only they had."))
             }
-            (true, false, true) => {
-                format!("If its old data is gone for good: `ringdove apply leave {remove} --lost`.")
-            }
-            (false, true, _) => format!("Start {start}."),
-            (false, false, false) => {
-                format!("Start {start}. If {it_is} gone for good: `ringdove apply leave {remove}`.")
-            }
-            (false, false, true) => format!(
-                "Start {start}. If {its} lost: `ringdove apply leave {remove} --lost` gives up data only {it} had."
-            ),
         }
     }
-}
-
-/// Sorts and deduplicates names, so that equal advice has equal text.
-fn sorted(names: impl Iterator<Item = String>) -> Vec<String> {
-    names.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 #[cfg(test)]
@@ -111,6 +128,6 @@ impl RecoveryAdvice {
     /// One member that can be started, or removed.
     pub fn sample(name: &str, lost: bool) -> Self {
         let names = vec![name.to_owned()];
-        RecoveryAdvice { start: names.clone(), remove: names, lost, heir: None }
+        RecoveryAdvice { start: names.clone(), remove: names, lost, ..RecoveryAdvice::default() }
     }
 }

@@ -46,7 +46,7 @@ fn samples() -> Vec<Problem> {
         Stall::ReplicasDown { newcomer: None, needed: 2, down: some.clone(), back: back(true) },
         Stall::Blocked { zones: vec!["west".to_owned()], down: some.clone(), back: back(true) },
         Stall::Blocked { zones: Vec::new(), down: vec![name.clone(); 9], back: back(true) },
-        Stall::NoRoom(name.clone()),
+        Stall::NoRoom { name: name.clone(), member: name.clone() },
         Stall::Paused,
         Stall::KeptFor { down: some.clone(), back: back(false) },
         Stall::Copies(name.clone()),
@@ -59,7 +59,7 @@ fn samples() -> Vec<Problem> {
     let ways = [Rejoin::Restart, Rejoin::KeepId, Rejoin::Force(some.clone())];
     let kept = [
         RetirementBlocker::Away(name.clone()),
-        RetirementBlocker::Down(some.clone()),
+        RetirementBlocker::Down(back(false)),
         RetirementBlocker::Unconfirmed(some.clone()),
     ];
     let by_zone = Copies::from_words(&["east=3", "west=3"]).expect("valid");
@@ -215,6 +215,7 @@ fn samples() -> Vec<Problem> {
         Problem::TwoSecrets { lagging: some.clone() },
         Problem::TwoSecrets { lagging: Vec::new() },
         Problem::TwoSecretsElsewhere { names: some.clone() },
+        Problem::EarlierDirectory { name: name.clone(), addr },
         Problem::OneZone { zone: "cellar".to_owned() },
         Problem::SharedZones { count: 3, of: 48, zones: Some(2), wanted: 3 },
         Problem::SharedZones { count: 3, of: 48, zones: None, wanted: 3 },

@@ -3,7 +3,7 @@
 //! The texts of all other problems are in `messages` and `member_messages`.
 
 use ringdove_protocol::ring::Copies;
-use ringdove_protocol::shell;
+use ringdove_protocol::shell::{self, Command};
 
 use super::kinds::{Problem, ZoneChange};
 use crate::control::ring_analysis::member_names::listed;
@@ -47,8 +47,8 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
             match with_zone {
                 Some(copies) => format!("To give the zone copies: {}.", apply_copies(copies)),
                 None => format!(
-                    "Move each to a zone with copies, as in `ringdove apply zone {}`.",
-                    arguments(&[format!("{member}={other}")])
+                    "Move each to a zone with copies, as in {}.",
+                    Command::new("apply zone").argument(format!("{member}={other}")).in_backticks()
                 ),
             },
         ],
@@ -79,11 +79,5 @@ fn zone_name(zone: &str) -> String {
 }
 
 fn apply_copies(copies: &Copies) -> String {
-    format!("`ringdove apply copies {}`", arguments(&copies.to_words()))
-}
-
-/// The arguments of a command, quoted for a shell. `--` comes first if one looks like a flag.
-fn arguments(words: &[String]) -> String {
-    let separator = if words.iter().any(|word| word.starts_with('-')) { "-- " } else { "" };
-    format!("{separator}{}", Vec::from_iter(words.iter().map(shell::quote)).join(" "))
+    Command::new("apply copies").arguments(copies.to_words()).in_backticks()
 }

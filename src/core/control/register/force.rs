@@ -90,8 +90,6 @@ pub(super) fn restricted_to(
     let members: Vec<_> =
         ring.members.iter().filter(|member| left.contains(&member.id)).cloned().collect();
     let here = |number: &MemberNumber| members.iter().any(|member| member.number == *number);
-    let mut placement = ring.placement.clone();
-    placement.next_zones.retain(|number, _| here(number));
     let partition = |(index, old): (usize, &Partition)| {
         let replica_set: Vec<_> = old.row.iter().copied().filter(here).collect();
         // An unaffected partition keeps its epoch, so its requests are not fenced.
@@ -113,7 +111,10 @@ pub(super) fn restricted_to(
     // The others' disks may turn up after all, with data that only they have.
     let out = ring.left_behind(|member| !left.contains(&member.id));
     let away = ring.away.iter().cloned().chain(out).collect();
-    Ring { epoch, previous, members, partitions, highest, lineage, away, placement, ..ring.clone() }
+    let mut next =
+        Ring { epoch, previous, members, partitions, highest, lineage, away, ..ring.clone() };
+    next.forget_departed();
+    next
 }
 
 /// A replica set for a partition that has lost all its replicas: the next members from `index` on,

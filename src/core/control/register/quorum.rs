@@ -1,24 +1,26 @@
-//! Quorums of a ring's members: a majority, or exactly half if that half includes the oldest
-//! member.
+//! Quorums of a ring's [voters](Ring::voters): a majority, or exactly half if that half includes the
+//! oldest voter.
 //!
-//! Invariant: any two quorums of one ring overlap.
+//! Invariant: any two quorums of one ring overlap. That is all that Paxos needs, because the ring alone
+//! says who votes on the next one.
 
 use ringdove_protocol::ring::{Member, NodeId, Ring};
 use ringdove_protocol::rules::{Rule, holds};
 
-/// The oldest member: by the epoch in which it joined, then by number.
+/// The oldest voter: by the epoch in which it joined, then by number.
 fn oldest(ring: &Ring) -> Option<&Member> {
-    ring.members.iter().min_by_key(|member| (member.since, member.number))
+    ring.voters().min_by_key(|member| (member.since, member.number))
 }
 
 /// Whether the members for which `has` is true are a quorum of the ring. In a ring of two, the
 /// older member alone is one.
 pub fn quorum(ring: &Ring, has: impl Fn(NodeId) -> bool) -> bool {
-    let count = ring.members.iter().filter(|member| has(member.id)).count();
-    let half = 2 * count == ring.members.len();
+    let voters = ring.voters().count();
+    let count = ring.voters().filter(|member| has(member.id)).count();
+    let half = 2 * count == voters;
     // Two halves need not overlap, but two halves that both contain the oldest member do.
     let with_oldest = || oldest(ring).is_some_and(|member| has(member.id));
-    2 * count > ring.members.len() || (half && (with_oldest() || !holds(Rule::OldestHalf)))
+    2 * count > voters || (half && (with_oldest() || !holds(Rule::OldestHalf)))
 }
 
 #[cfg(test)]

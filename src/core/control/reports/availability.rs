@@ -21,6 +21,8 @@ pub(super) struct Availability {
     pub hung: u32,
     /// How many members answer but are read-only.
     pub unable: u32,
+    /// Whether all members that answer are read-only.
+    pub refuses_all_writes: bool,
     /// How many members answer, but say that they do not store writes in time, or cannot reach another.
     pub stalled: u32,
     /// Whether the lanes to some member carry nothing. It then counts as not answering.
@@ -67,6 +69,7 @@ impl Availability {
             hung: 0,
             unavailable: 0,
             unable: members.read_only().count() as u32,
+            refuses_all_writes: !members.by_age.iter().any(|it| able(&it)),
             stalled: members.by_age.iter().filter(|it| is_unreliable(**it)).count() as u32,
             has_stalled_lanes: members.by_age.iter().any(|it| members.has_stalled_lane(*it)),
             awaits_member: members.by_age.iter().any(|it| !is_up(it) && !ring.never_answers(*it)),
@@ -133,6 +136,11 @@ impl Availability {
     pub fn headline(&self, apart: bool) -> String {
         let all = self.whole + self.degraded + self.unavailable;
         match self {
+            Availability { unavailable: 0, refuses_all_writes: true, .. } => {
+                "Degraded: all writes are refused, because every member is read-only. Every key can be read, and \
+                 deleted unless a disk has failed."
+                    .to_owned()
+            }
             Availability { unavailable: 0, degraded: 0, unable: 1.., .. } => {
                 "Degraded: every key can be read, but not every replica takes writes.".to_owned()
             }
@@ -184,11 +192,11 @@ impl Availability {
             }
             Availability { unavailable, local_quorums: Some(zone), .. } => format!(
                 "Unavailable: {unavailable} of {all} partitions have no quorum of replicas. Local requests in zone {zone} have \
-                 one for every key. Start the members that are down."
+                 one for every key. Start or reconnect the members that are down."
             ),
             Availability { unavailable, .. } => format!(
                 "Unavailable: {unavailable} of {all} partitions have no quorum of replicas. Reads of their keys work only at \
-                 level `one` or with --available. Start the members that are down."
+                 level `one` or with --available. Start or reconnect the members that are down."
             ),
         }
     }

@@ -14,6 +14,7 @@ use crate::control::core::Core;
 use crate::control::gossip::Membership;
 use crate::control::local_node::notice::{Notice, Severity};
 use crate::control::problems::{Found, Problem};
+use crate::control::ring_analysis::member_names::doctor_at;
 use crate::control::ring_analysis::progress_estimate::{Outlook, roughly};
 use crate::units::size;
 
@@ -129,8 +130,8 @@ pub(super) fn problems<'a>(
             StuckCause::NoSource => (
                 "it reaches too few replicas that have all of the data".to_owned(),
                 format!(
-                    "Ask it which: `ringdove doctor --endpoint {}`.",
-                    core.address(members.ring.member(member)?.id)?
+                    "Ask it which: {}.",
+                    doctor_at(core.address(members.ring.member(member)?.id)?)
                 ),
             ),
             StuckCause::Broken(source) | StuckCause::Silent(source) if !members.is_up(source) => {

@@ -107,7 +107,10 @@ impl Control {
         );
         let present = self.succession.recent.present(&self.core);
         let earlier = present.map(|(id, past, _)| (id, past.ids.as_slice())).collect();
-        let diagnosis = Diagnosis { members, ring: &ring, decides, me: &self.core.me, earlier };
+        let waiting = self.core.ready_joiners().filter(|it| ring.member_by_id(it.id).is_none());
+        let awaited = waiting.filter_map(|it| self.core.replaced_by(&members.ring, it)).collect();
+        let diagnosis =
+            Diagnosis { members, ring: &ring, decides, me: &self.core.me, earlier, awaited };
         let mut found = self.forks(&diagnosis);
         if self.core.register.fork().is_some_and(Fork::is_forced) {
             // This node's ring has been replaced, so none of its other problems can be fixed.
@@ -267,7 +270,7 @@ impl Control {
             Ok(_) | Err(NoLeader::Forked) => None,
             Err(NoLeader::Waiting) => Some(Problem::NoLeaderYet.of(Subject::Node)),
             Err(NoLeader::NoQuorum) if !replaced.is_empty() => {
-                let left = members.filter(|member| !replaced.contains(&member.number));
+                let left = members.filter(|member| diagnosis.is_up(member.number));
                 let left = left.map(|member| command_name(diagnosis.ring, member.number)).collect();
                 let gone = diagnosis.names(replaced);
                 let problem = Problem::QuorumReplaced { gone, left };
@@ -292,7 +295,7 @@ impl Control {
         if self.leadership.leader(&self.core) != Err(NoLeader::NoQuorum) {
             return Vec::new();
         }
-        let down = diagnosis.ring.members.iter().filter(|member| !diagnosis.is_up(member.number));
+        let down = diagnosis.ring.voters().filter(|member| !diagnosis.is_up(member.number));
         let anew = |member: &Member| self.waiting_successor(diagnosis, member.number).is_some();
         let all = down.clone().all(anew);
         down.filter(|_| all).map(|member| member.number).collect()

@@ -6,7 +6,7 @@
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use ringdove_protocol::key::DEFAULT_BUCKET;
 use ringdove_protocol::ring::Ring;
-use ringdove_protocol::shell;
+use ringdove_protocol::shell::Command;
 use ringdove_protocol::wire::UnreadableKey;
 
 use crate::control::core::Core;
@@ -23,33 +23,25 @@ pub(in crate::control) fn problems<'a>(
         lacks.unreadable.iter().map(move |unreadable| {
             let (member, key) = (name(ring, *number), &unreadable.key);
             let fact = format!("{member} cannot read a value of key {key} from its disk, and no other replica has it.");
-            let command = give_up(unreadable);
+            let command = give_up(unreadable).in_backticks();
             let notice = Notice::new("unreadable-value", Severity::Bad, fact)
                 .effect("Reads of the key may fail, and rebalancing waits for it.")
-                .remedy(format!("To give up that value and keep all others: `{command}`."));
+                .remedy(format!("To give up that value and keep all others: {command}."));
             Problem::Notice(notice).of_member(*number)
         })
     })
 }
 
 /// The command that deletes the unreadable values of a key.
-fn give_up(UnreadableKey { key, context }: &UnreadableKey) -> String {
-    let mut words = vec!["ringdove delete".to_owned()];
+fn give_up(UnreadableKey { key, context }: &UnreadableKey) -> Command {
+    let mut delete = Command::new("delete");
     if key.bucket() != DEFAULT_BUCKET {
-        words.push(shell::option("-b", key.bucket()));
+        delete = delete.option("-b", key.bucket());
     }
-    words.push(shell::option("--context", BASE64URL_NOPAD.encode(context)));
-    // No argument can hold a zero byte, and `doctor` sets commands in backticks and joins their
-    // spaces.
-    let bytes = key.key();
-    let is_printable = bytes.iter().all(|byte| !b"\0`".contains(byte))
-        && !bytes.windows(2).any(|two| two == b"  ");
-    if !is_printable {
-        words.extend(["--key-base64".to_owned(), BASE64.encode(bytes)]);
-    } else if bytes.starts_with(b"-") {
-        words.extend(["--".to_owned(), shell::quote(bytes)]);
-    } else {
-        words.push(shell::quote(bytes));
+    delete = delete.option("--context", BASE64URL_NOPAD.encode(context));
+    // No argument can hold a zero byte.
+    match key.key().contains(&0) {
+        true => delete.flags("--key-base64").argument(BASE64.encode(key.key())),
+        false => delete.argument(key.key()),
     }
-    words.join(" ")
 }

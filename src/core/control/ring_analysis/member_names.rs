@@ -3,8 +3,10 @@
 //! Invariant: a command finds the member by the name given here. The messages themselves are in
 //! `problems`.
 
+use std::net::SocketAddr;
+
 use ringdove_protocol::ring::{MemberNumber, Ring};
-use ringdove_protocol::shell;
+use ringdove_protocol::shell::{self, Command};
 
 /// How many names a sentence lists.
 const NAMES_SHOWN: usize = 4;
@@ -30,6 +32,11 @@ pub(in crate::control) fn command_name(ring: &Ring, number: MemberNumber) -> Str
     } else {
         member.id.to_string()
     }
+}
+
+/// The command that asks the node at this address for its problems, in backticks.
+pub(in crate::control) fn doctor_at(addr: SocketAddr) -> String {
+    Command::new("doctor").endpoint(addr).in_backticks()
 }
 
 /// The first few names, and how many more there are.

@@ -498,10 +498,7 @@ impl ControlState {
         let was_filling = self.is_filling || self.ring.is_none();
         self.ring = kept.ring.as_deref().cloned();
         if let Some(ring) = &self.ring {
-            let lacks_share = |me: &Member| {
-                ring.partitions.iter().any(|at| at.awaits(me.number))
-                    || !ring.partitions.iter().any(|at| at.row.contains(&me.number))
-            };
+            let lacks_share = |me: &Member| ring.lacks_share(me.number);
             self.is_filling = was_filling && ring.member_by_id(self.id).is_some_and(lacks_share);
             self.settled();
         }

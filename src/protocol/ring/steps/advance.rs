@@ -461,7 +461,7 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         let away = next.left_behind(|member| gone.contains(&member.number) && keeps(member.number));
         next.away.extend(away);
         next.members.retain(|member| !gone.contains(&member.number));
-        next.placement.next_zones.retain(|number, _| !gone.contains(number));
+        next.forget_departed();
         for partition in &mut next.partitions {
             partition.former.retain(|former| !gone.contains(former));
         }

@@ -5,12 +5,12 @@
 use std::net::SocketAddr;
 
 use crate::causality::Actor;
-use crate::ring::planner::plan;
 use crate::ring::{
     Change, Epoch, MAX_NAME, Member, MemberNumber, NodeId, Partition, REVOKED_MAX, Ring, is_name,
 };
 use crate::rules::{Rule, holds};
 
+use super::goals::set_goals;
 use super::origins;
 use super::refusal::{Refused, refused};
 use super::same_members;
@@ -106,8 +106,9 @@ pub fn apply_changes(
 ) -> Result<Ring, Refused> {
     let mut next = successor(ring);
     for ring_change in ring_changes {
-        grant(&mut next, ring_change)?;
+        grant(&mut next, ring_change, &is_up)?;
     }
+    next.forget_departed();
     if next.members.iter().all(|member| member.leaving) {
         return refused("no member would be left", "keep one member, or stop the cluster");
     }
@@ -139,6 +140,9 @@ pub fn apply_changes(
         let numbers = ring.members.iter().map(|member| member.number);
         numbers.filter(|it| is_passed_over(*it)).for_each(|it| undo_for(&mut next, it));
         set_goals(&mut next, may_own);
+        // Only a member that was down gets its replicas back, and none does after an abort.
+        let is_abort = ring_changes.contains(&RingChange::Abort);
+        next.placement.planned_around.retain(|it| !is_abort && !is_passed_over(*it));
         // An abort needs goals for the members that still leave, but must start no other move.
         if ring_changes.iter().all(|it| matches!(it, RingChange::Abort | RingChange::GiveBack(_))) {
             give_up_other_goals(&mut next, may_own);
@@ -273,31 +277,17 @@ fn revoke(next: &mut Ring, tokens: &[u32], only: bool) -> Result<(), Refused> {
     Ok(())
 }
 
-fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
+fn grant(
+    next: &mut Ring,
+    ring_change: &RingChange,
+    is_up: impl Fn(MemberNumber) -> bool,
+) -> Result<(), Refused> {
     match ring_change {
         RingChange::Admit(newcomer) => admit(next, newcomer),
         RingChange::Succeed { old, new } => succeed(next, *old, new),
         RingChange::ReplaceByName { old, new } => replace_by_name(next, *old, new),
-        RingChange::Leave(number) => {
-            member(next, *number)?.leaving = true;
-            next.placement.next_zones.remove(number);
-            // A copy to a leaving member would only have to move again.
-            undo_for(next, *number);
-            Ok(())
-        }
-        RingChange::Replace { old, new } => {
-            let weight = member(next, *old)?.weight;
-            let successor = member(next, *new)?;
-            if old == new || successor.leaving {
-                let what = format!("member {new} cannot replace member {old}");
-                return refused(what, "name a member that stays");
-            }
-            // A member that was replaced by name has no weight left to hand over.
-            if weight > 0 {
-                successor.weight = weight;
-            }
-            grant(next, &RingChange::Leave(*old))
-        }
+        RingChange::Leave(number) => leave(next, *number),
+        RingChange::Replace { old, new } => replace(next, *old, *new, !is_up(*old)),
         RingChange::Weight(number, 0) => refused(
             format!("member {number} would have a weight of 0"),
             "give it at least 1, or remove it: `ringdove apply leave NODE`",
@@ -321,7 +311,7 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
             let left = next.away.len();
             next.away.retain(|away| away.number != *number);
             if next.away.len() == left {
-                grant(next, &RingChange::Leave(*number))?;
+                leave(next, *number)?;
             }
             if !next.lost.contains(number) {
                 next.lost.push(*number);
@@ -353,6 +343,7 @@ fn grant(next: &mut Ring, ring_change: &RingChange) -> Result<(), Refused> {
             let go: Vec<_> = next.members.iter().map(goes).collect();
             next.members.iter_mut().zip(go).for_each(|(member, goes)| member.leaving = goes);
             next.placement.next_zones.clear();
+            next.placement.planned_around.clear();
             if let Some(previous) = next.placement.previous.clone() {
                 next.set_copies(&previous);
             }
@@ -398,6 +389,35 @@ fn member(ring: &mut Ring, number: MemberNumber) -> Result<&mut Member, Refused>
     }
 }
 
+fn leave(next: &mut Ring, number: MemberNumber) -> Result<(), Refused> {
+    member(next, number)?.leaving = true;
+    next.placement.next_zones.remove(&number);
+    // A copy to a leaving member would only have to move again.
+    undo_for(next, number);
+    Ok(())
+}
+
+/// Lets the member `old` leave, and gives its weight to `new`.
+fn replace(
+    next: &mut Ring,
+    old: MemberNumber,
+    new: MemberNumber,
+    is_old_down: bool,
+) -> Result<(), Refused> {
+    let weight = member(next, old)?.weight;
+    let successor = member(next, new)?;
+    if old == new || successor.leaving {
+        let what = format!("member {new} cannot replace member {old}");
+        return refused(what, "name a member that stays");
+    }
+    // A member that was replaced by name has no weight left to hand over.
+    if weight > 0 {
+        successor.weight = weight;
+    }
+    next.record_replacement(old, new, is_old_down);
+    leave(next, old)
+}
+
 fn succeed(next: &mut Ring, old: MemberNumber, new: &Newcomer) -> Result<(), Refused> {
     // The old member is already removed, so it has no weight or partitions to hand over.
     if let Some(at) = next.away.iter().position(|away| away.number == old) {
@@ -433,10 +453,10 @@ fn take_place(next: &mut Ring, old: MemberNumber, new: &Newcomer) -> Result<(), 
         return Ok(());
     }
     let new = MemberNumber(next.highest);
-    grant(next, &RingChange::Replace { old, new })?;
+    replace(next, old, new, true)?;
     // A lost disk does not cancel a leave. But a new node may take the place of a member that was given up.
     if before.leaving && !next.lost.contains(&old) {
-        grant(next, &RingChange::Leave(new))?;
+        leave(next, new)?;
     }
     Ok(())
 }
@@ -472,13 +492,13 @@ fn admit(next: &mut Ring, newcomer: &Newcomer) -> Result<(), Refused> {
 
 /// Keeps only the new goals that partitions need because of members that leave anyway or have left,
 /// or to return to their size. Other goals would bring back the cancelled changes. A leaving member
-/// is replaced by the member as which it rejoined, or else by the planned one.
+/// is replaced by its successor, or else by the planned one.
 fn give_up_other_goals(next: &mut Ring, may_own: impl Fn(MemberNumber) -> bool) {
     let ring = next.clone();
     let leaver = |number: &MemberNumber| ring.member(*number).filter(|it| !ring.may_hold(it));
     let heir = |of: &Member| {
-        let is_it = |it: &&Member| of.became(it) && ring.may_hold(it);
-        ring.members.iter().rfind(is_it).map(|it| it.number).filter(|number| may_own(*number))
+        let successor = ring.successor_of(of).filter(|it| ring.may_hold(it));
+        successor.map(|it| it.number).filter(|number| may_own(*number))
     };
     for at in &mut next.partitions {
         let Some(planned) = at.goal.take() else { continue };
@@ -514,53 +534,4 @@ pub(super) fn undo(partition: &mut Partition, epoch: Epoch) {
         // The incoming replica may have part of a copy, which it must hand back and drop.
         partition.former.push(incoming);
     }
-}
-
-/// The next ring, with new goals for the partitions that were planned for members that are `gone`,
-/// as far as others can take them. `None` if that helps no partition.
-///
-/// A change that only balances waits instead. A new plan would cancel it without a trace, and the member
-/// would come back to less than its share.
-pub fn plan_around(
-    ring: &Ring,
-    gone: impl Fn(MemberNumber) -> bool,
-    is_up: impl Fn(MemberNumber) -> bool,
-) -> Option<Ring> {
-    let waits = |at: &&Partition| {
-        let mut coming = at.goal.iter().flatten().filter(|replica| !at.row.contains(replica));
-        at.incoming().is_some_and(&gone) || coming.any(|replica| gone(*replica))
-    };
-    let waiting = |ring: &Ring| ring.partitions.iter().filter(waits).count();
-    let is_leaving =
-        |number: &MemberNumber| ring.member(*number).is_none_or(|it| !ring.may_hold(it));
-    let cannot_wait = |at: &Partition| {
-        at.row.iter().any(is_leaving) || at.goal.as_ref().is_some_and(|it| it.len() != at.row.len())
-    };
-    // With manual joins, a new plan would also give data to members that wait for an operator.
-    if ring.paused || ring.settings.manual || !ring.partitions.iter().filter(waits).any(cannot_wait)
-    {
-        return None;
-    }
-    let mut next = successor(ring);
-    let epoch = next.epoch;
-    let prepared = |at: &&mut Partition| at.incoming().is_some_and(&gone);
-    next.partitions.iter_mut().filter(prepared).for_each(|at| undo(at, epoch));
-    set_goals(&mut next, is_up);
-    origins::forget_if_settled(&mut next);
-    // Without this test the leader would propose the same useless plan for ever.
-    (waiting(&next) < waiting(ring)).then_some(next)
-}
-
-/// Runs the planner, splits partitions as planned, and gives each its planned replica set as a
-/// goal.
-pub fn set_goals(next: &mut Ring, is_up: impl Fn(MemberNumber) -> bool) {
-    let Some(target) = plan(next, is_up) else { return };
-    let planned = target.partitions.into_iter().map(|planned| {
-        let now = next.partition(planned.first);
-        // A partition in a change may have to turn back, and then needs its goal.
-        let is_there = now.change.is_none() && same_members(&now.row, &planned.replica_set);
-        let goal = if is_there { None } else { Some(planned.replica_set) };
-        Partition { first: planned.first, goal, ..now.clone() }
-    });
-    next.partitions = planned.collect();
 }

@@ -15,6 +15,8 @@ mod advance;
 mod change;
 #[cfg(feature = "node")]
 mod follows;
+#[cfg(feature = "node")]
+mod goals;
 mod origins;
 #[cfg(feature = "node")]
 mod preparation;
@@ -34,11 +36,11 @@ use super::{Cover, Epoch, Feature, MemberNumber, Partition, Ring, Slot};
 #[cfg(feature = "node")]
 pub use advance::{Limits, advance};
 #[cfg(feature = "node")]
-pub use change::{
-    Newcomer, RingChange, apply_changes, plan_around, rename, retire_actors, set_goals,
-};
+pub use change::{Newcomer, RingChange, apply_changes, rename, retire_actors};
 #[cfg(feature = "node")]
 pub use follows::replica_sets_follow;
+#[cfg(feature = "node")]
+pub use goals::{plan_around, plan_for_returned, set_goals};
 #[cfg(feature = "node")]
 pub use preparation::advance_preparation;
 pub use refusal::Refused;

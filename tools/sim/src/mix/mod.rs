@@ -201,7 +201,7 @@ pub(crate) struct Mix {
     pub(crate) takes_new_id: bool,
     /// Whether the real leader's logic drives the ring, instead of random steps.
     pub(crate) led: bool,
-    /// Whether the operator wipes all nodes in turn, and requests no change of the ring.
+    /// Whether the operator wipes all nodes in turn (`world::replacements`).
     pub(crate) replaces_all: bool,
     /// The protocol that the cluster has switched to.
     pub(crate) protocol: u16,
@@ -324,6 +324,10 @@ impl Mix {
         // The load lasts for about as long as the replacements take.
         mix.workload.ops = 150;
         mix.workload.think = Duration::from_millis(30) * (nodes * mix.workload.sessions) as u32;
+        if rng.chance(0.5) {
+            let zones = ["a", "b", "c", "a", "b", "a"].into_iter().cycle();
+            mix.zones = zones.take(nodes).collect();
+        }
         Mix { moves: Some(rng.micros(50_000, 300_000)), replaces_all: true, ..mix }
     }
 

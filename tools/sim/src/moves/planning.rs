@@ -17,7 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ringdove_protocol::ring::steps::{
-    Limits, Progress, Report, RingChange, Stage, advance, apply_changes, plan_around, set_goals,
+    Limits, Progress, Report, RingChange, Stage, advance, apply_changes, plan_around,
+    plan_for_returned, set_goals,
 };
 use ringdove_protocol::ring::{Epoch, MemberNumber, Ring};
 
@@ -99,6 +100,9 @@ impl Moves {
         if cluster.mix.sites.is_some() {
             return self.admit_one(cluster, &is_up).or_else(|| self.give_up_lost(cluster, &is_up));
         }
+        if cluster.mix.replaces_all {
+            return self.admit_one(cluster, is_up);
+        }
         let mut next = self.other_members(cluster)?;
         let old = Arc::clone(&cluster.ring);
         if next.members.len() > old.members.len() {
@@ -165,6 +169,7 @@ impl Moves {
             return None;
         }
         let next = plan_around(&cluster.ring, |number| progress.misses(number), &is_up)
+            .or_else(|| plan_for_returned(&cluster.ring, &is_up))
             .or_else(|| advance(&cluster.ring, &progress, &is_up, Limits::default()));
         self.fruitless = inputs.filter(|_| next.is_none());
         next

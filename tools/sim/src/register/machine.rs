@@ -306,8 +306,9 @@ pub(super) fn plan(ring: &Ring, gone: &BTreeSet<NodeId>, new: &[NodeId], tag: u3
         let addr = ([127, 0, 0, 1], number.0).into();
         let like = ring.members[0].clone();
         let since = next.epoch;
-        next.members.push(Member { number, id: *id, addr, since, ..like });
+        next.members.push(Member { number, id: *id, addr, since, leaving: false, ..like });
     }
+    next.forget_departed();
     // The tag keeps two plans from being equal by accident.
     next.members[0].weight = tag;
     next

@@ -6,6 +6,7 @@
 //! say that they may go. The Paxos registers are the real ones ([`ringdove_core::control::register`]),
 //! while the founding is a minimal model. Every fourth history tests the real founding instead
 //! (`founding`), and every eighth a cluster of which many disks are restored at once (`restored`).
+//! In another eighth, new members replace others, which have no vote although they may still run.
 //!
 //! The main checkers:
 //!
@@ -76,6 +77,8 @@ pub struct Seen {
     pub thrown_away: u64,
     /// Rings that successors founded, and those after them.
     pub refounded: u64,
+    /// Rings with a member that was replaced, and has no vote.
+    pub with_succeeded: u64,
 }
 
 impl Seen {
@@ -90,12 +93,13 @@ impl Seen {
         self.disks_back += other.disks_back;
         self.thrown_away += other.thrown_away;
         self.refounded += other.refounded;
+        self.with_succeeded += other.with_succeeded;
     }
 
     /// Whether every kind of event occurred at least once.
     pub fn is_whole(&self) -> bool {
         let Seen { founded, epochs, attempts, refused, adopted, .. } = *self;
-        let Seen { writes_lost, disks_back, thrown_away, refounded, .. } = *self;
+        let Seen { writes_lost, disks_back, thrown_away, refounded, with_succeeded, .. } = *self;
         let counts = [
             founded,
             epochs,
@@ -106,6 +110,7 @@ impl Seen {
             disks_back,
             thrown_away,
             refounded,
+            with_succeeded,
         ];
         counts.into_iter().all(|count| count > 0)
     }
@@ -117,7 +122,7 @@ impl fmt::Display for Seen {
             f,
             "{} histories: {} founded, {} epochs of {} attempts ({} took over another's ring, {} proposals refused), \
              {} writes lost by kills, {} disks wiped or restored, {} removed members thrown away, {} epochs after \
-             successors went on without a quorum",
+             successors went on without a quorum, {} with a member that has no vote",
             self.histories,
             self.founded,
             self.epochs,
@@ -127,7 +132,8 @@ impl fmt::Display for Seen {
             self.writes_lost,
             self.disks_back,
             self.thrown_away,
-            self.refounded
+            self.refounded,
+            self.with_succeeded
         )
     }
 }

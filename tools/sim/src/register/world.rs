@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringdove_core::control::register::Output;
-use ringdove_protocol::ring::{ClusterId, Epoch, NodeId, Ring};
+use ringdove_protocol::ring::{ClusterId, Epoch, Member, NodeId, Ring};
 use ringdove_protocol::wire::control::{Ballot, ControlMessage, RingId};
 
 use super::Seen;
@@ -30,6 +30,8 @@ pub(super) struct World {
     net: Vec<(To, Message)>,
     machines: Vec<Machine>,
     calm: bool,
+    /// Whether new members replace others, which then have no vote.
+    replaces: bool,
     /// Rings that were proposed, by hash, and the latest attempt of each.
     proposed: BTreeMap<u64, (Ring, Ballot)>,
     votes: BTreeMap<Attempt, BTreeSet<NodeId>>,
@@ -58,6 +60,7 @@ impl World {
             net: Vec::new(),
             machines,
             calm: false,
+            replaces: seed % 8 == 1,
             proposed: BTreeMap::new(),
             votes: BTreeMap::new(),
             chosen: BTreeMap::new(),
@@ -80,6 +83,8 @@ impl World {
             self.heal();
         }
         self.seen.epochs = self.newest.as_ref().map_or(0, |ring| u64::from(ring.epoch.0));
+        let has_succeeded = |ring: &&Ring| !ring.placement.replaced.is_empty();
+        self.seen.with_succeeded = self.chosen.values().filter(has_succeeded).count() as u64;
         self.seen.founded = u64::from(self.newest.is_some());
         (self.seen, self.bad)
     }
@@ -263,13 +268,29 @@ impl World {
                 new.push(ghost);
             }
         }
-        let candidate = plan(&ring, &gone, &new, self.tags);
+        let mut candidate = plan(&ring, &gone, &new, self.tags);
+        if self.replaces {
+            candidate = candidate.with_all_features();
+            new.iter().for_each(|id| self.replace_any_member(&mut candidate, *id));
+        }
         if self.machines[at].propose(self.now, candidate) {
             self.seen.attempts += 1;
         } else {
             self.seen.refused += 1;
         }
         self.settle(at);
+    }
+
+    /// Lets a new member replace a random one. That one may well run, and go on voting and proposing.
+    fn replace_any_member(&mut self, ring: &mut Ring, new: NodeId) {
+        let new = ring.member_by_id(new).expect("it was just planned").number;
+        let epoch = ring.epoch;
+        let mut older = ring.members.iter_mut().filter(|it| it.since < epoch);
+        if let Some(old) = older.nth(self.rng.index(3)) {
+            old.leaving = true;
+            let old = old.number;
+            ring.record_replacement(old, new, true);
+        }
     }
 
     // The observer.
@@ -423,10 +444,13 @@ impl World {
 
 /// Whether these are a quorum of that ring, counted without the register's help.
 pub(super) fn quorum(ring: &Ring, ids: &BTreeSet<NodeId>) -> bool {
-    let count = ring.members.iter().filter(|member| ids.contains(&member.id)).count();
-    let oldest = ring.members.iter().min_by_key(|member| (member.since, member.number));
+    let is_succeeded =
+        |member: &Member| ring.placement.replaced.get(&member.number).is_some_and(|it| it.was_down);
+    let voters = Vec::from_iter(ring.members.iter().filter(|member| !is_succeeded(member)));
+    let count = voters.iter().filter(|member| ids.contains(&member.id)).count();
+    let oldest = voters.iter().min_by_key(|member| (member.since, member.number));
     let with_oldest = oldest.is_some_and(|member| ids.contains(&member.id));
-    2 * count > ring.members.len() || (2 * count == ring.members.len() && with_oldest)
+    2 * count > voters.len() || (2 * count == voters.len() && with_oldest)
 }
 
 fn shown(ring: &Ring) -> String {

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringdove_core::control::register::quorum;
 use ringdove_protocol::ring::steps::{Report, record_restores, replica_sets_follow};
 use ringdove_protocol::ring::{Epoch, Member, Partition, Ring, Slot};
 
@@ -116,6 +117,7 @@ impl World {
         // A node adopts only a ring that names it. A joining node waits until it is admitted.
         if self.cluster.nodes[node].ring.epoch < epoch && named {
             let it = &mut self.cluster.nodes[node];
+            it.is_filling = (it.is_filling || !it.joined) && ring.lacks_share(it.number);
             (it.ring, it.knew, it.joined) = (ring, it.knew.max(epoch), true);
             self.cluster.track_members(node);
             if is_newest {
@@ -141,6 +143,15 @@ impl World {
                 self.cluster.last_leader = leader;
                 let up = self.moves.seen_by(&self.cluster, leader);
                 let is_up = |number| up.contains(&number);
+                // Other histories may wipe most nodes, and have no operator who would force an epoch.
+                let ring = &self.cluster.ring;
+                let answers = |id| ring.member_by_id(id).is_some_and(|it| is_up(it.number));
+                let runs = |id| {
+                    ring.member_by_id(id).is_some_and(|it| !self.cluster.nodes.is_gone(it.number))
+                };
+                if self.cluster.mix.replaces_all && !quorum(ring, |id| answers(id) && runs(id)) {
+                    return;
+                }
                 let next = self
                     .moves
                     .admit_ready(&mut self.cluster, is_up)
@@ -158,9 +169,10 @@ impl World {
         }
     }
 
-    fn lead_to(&mut self, mut next: Ring) {
-        // In runs without sites, the simulator itself admits members and gives them up.
-        if self.cluster.mix.sites.is_some()
+    /// Decides a ring that the leader or an operator wants.
+    pub(super) fn lead_to(&mut self, mut next: Ring) {
+        // In other runs, the simulator itself admits members and gives them up.
+        if (self.cluster.mix.sites.is_some() || self.cluster.mix.replaces_all)
             && let Err(why) = replica_sets_follow(&next, &self.cluster.ring)
         {
             return self.cluster.violate("ring", why.to_string());

@@ -31,7 +31,7 @@ mod operator;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ringdove_protocol::ring::{Epoch, NodeId, Ring, View};
+use ringdove_protocol::ring::{Epoch, Member, NodeId, Ring, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::control::{Ballot, ControlMessage, RingId, Vote};
 use ringdove_protocol::wire::datagram::{FounderInfo, FoundingStage, Hello, MAX_IDS, NodeHistory};
@@ -56,6 +56,8 @@ const QUORUM_WAIT_AFTER_START: Duration = Duration::from_secs(5);
 /// How long a member of another lineage is reported after its last hello. Members send one to the
 /// seeds every few seconds.
 const OTHER_LINEAGE_REPORT_TIME: Duration = Duration::from_secs(15);
+/// The usual reason to give up a node ID.
+const NO_QUORUM: &str = "too few members of its ring are left to change it";
 
 /// What a node knows of others that may found the next ring with it.
 #[derive(Debug, Default)]
@@ -201,6 +203,8 @@ impl Succession {
             }
             let voted = core.me.state.former.as_ref().is_some_and(|former| former.vote.is_some());
             if voted { self.tick_after_vote(core) } else { self.tick_before_vote(core, leadership) }
+        } else if has_replaced_directory(core) {
+            self.give_up_id(core, "a later member has had this node's name and address");
         } else if let Phase::Member(_) = &core.phase {
             self.refresh_past(core, leadership);
             self.give_up_id_if_needed(core);
@@ -256,7 +260,7 @@ impl Succession {
         // A founding is called for, but this ID has said that it is ready to join and must not
         // vote.
         if !mine.may_vote {
-            return self.give_up_id(core);
+            return self.give_up_id(core, NO_QUORUM);
         }
         let Some(founders) = founders else { return };
         // Of the nodes with the newest ring only the lowest ID proposes, because each ID has only
@@ -382,7 +386,7 @@ impl Succession {
         let newer = self.recent.nodes.values().any(|it| ring_order(&it.past) > ring_order(mine));
         let word = self.forced_members.is_some();
         if word || newer || others().any(|id| self.recent.is_superseded(core, id)) {
-            return self.give_up_id(core);
+            return self.give_up_id(core, NO_QUORUM);
         }
         self.calls_for_founding = true;
         if core.me.now >= self.next_vote_request {
@@ -438,13 +442,13 @@ impl Succession {
         };
         let asked = self.recent.nodes.values().any(asks);
         if asked || self.recent.base(core).is_some_and(|base| self.founders(core, base).is_some()) {
-            self.give_up_id(core);
+            self.give_up_id(core, NO_QUORUM);
         }
     }
 
     /// Continues under a new ID, which has promised nothing. The rings that the old ID knew and
     /// voted for are remembered.
-    fn give_up_id(&mut self, core: &mut Core) {
+    fn give_up_id(&mut self, core: &mut Core, why: &str) {
         let old = core.me.state.id;
         if let Phase::Member(members) = &core.phase {
             // The cluster may refuse the new ID, and writes that were acknowledged meanwhile would be lost.
@@ -460,11 +464,8 @@ impl Succession {
         founding.pending = Pending::NewId;
         core.phase = Phase::Founding(Box::new(founding));
         (self.marks, self.complete) = (None, None);
-        let sentence = format!(
-            "node ID {old} is retired, because too few members of its ring are left to change it; continuing \
-             as {}",
-            core.me.state.id
-        );
+        let sentence =
+            format!("node ID {old} is retired, because {why}; continuing as {}", core.me.state.id);
         core.effects.push(Effect::Log(log::Level::Warn, sentence));
         core.persist(true);
     }
@@ -479,4 +480,18 @@ impl Succession {
         let two = Problem::TwoLineages { with: card.name.clone(), addr: card.addr };
         (lately && !joined).then_some(two)
     }
+}
+
+/// Whether this node has left because its machine has meanwhile run on another data directory, which has
+/// joined in its place. That member is down while this node has the address, so this node must succeed it.
+fn has_replaced_directory(core: &Core) -> bool {
+    // As long as it is a member, it may have data that the others wait for under this ID.
+    let Phase::Left(ring) = &core.phase else { return false };
+    // Rejoining may discard the writes of a member that was declared lost, so that is the operator's choice.
+    let may_rejoin = core.left_as.is_some_and(|number| !ring.lost.contains(&number));
+    let config = &core.me.config;
+    let is_in_my_place = |member: &Member| {
+        !member.leaving && member.name == config.name && member.addr == config.advertise
+    };
+    may_rejoin && core.register.may_go() && ring.members.iter().any(is_in_my_place)
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use ringdove_protocol::ring::{Epoch, Member, NodeId, Ring};
-use ringdove_protocol::shell;
+use ringdove_protocol::shell::{self, Command};
 use ringdove_protocol::wire::datagram::FounderInfo;
 use ringdove_protocol::wire::{FailureReason, RingRequest};
 
@@ -16,6 +16,7 @@ use crate::control::leader::leadership::Leadership;
 use crate::control::recovery::recent_nodes::{Mixture, RecentNode, Successors, ring_order};
 use crate::control::register::quorum;
 use crate::control::ring_analysis::member_names;
+use crate::control::ring_analysis::member_names::doctor_at;
 use crate::control::ring_analysis::shares::percent;
 
 impl Succession {
@@ -110,10 +111,8 @@ impl Succession {
                 return Some((format!("{begins}; no other member answers"), next));
             };
             let FounderInfo { name, addr, .. } = &newest.card;
-            let next = format!(
-                "Ask {name}, which remembers the newest ring: `ringdove doctor --endpoint {}`.",
-                shell::addr(*addr)
-            );
+            let next =
+                format!("Ask {name}, which remembers the newest ring: {}.", doctor_at(*addr));
             return Some((format!("{begins}; {name} remembers a newer ring"), next));
         };
         let Successors { founders, missing, .. } = self.recent.successors(core, base);
@@ -123,11 +122,8 @@ impl Succession {
                 .map_or_else(String::new, |member| member_names::command_name(base, member.number))
         };
         let force = |addr: SocketAddr, left: Vec<String>| {
-            let addr = shell::addr(addr);
-            format!(
-                "`ringdove force-epoch --endpoint {addr} --left {} --others-are-gone`",
-                left.join(",")
-            )
+            let force = Command::new("force-epoch").endpoint(addr).option("--left", left.join(","));
+            force.flags("--others-are-gone").in_backticks()
         };
         let own = core.me.config.advertise;
         let addr = self.member_to_force(core, base).map_or(own, |card| card.addr);

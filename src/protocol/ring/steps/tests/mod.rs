@@ -88,6 +88,7 @@ fn drive(ring: &mut Ring, down: &[MemberNumber], rng: &mut ChaCha8Rng) -> usize 
         all.sample(rng, some).for_each(|report| progress.note(ring, *report));
         let up = |number| is_up.contains(&number);
         let next = plan_around(ring, |number| progress.misses(number), up);
+        let next = next.or_else(|| plan_for_returned(ring, up));
         let limits = if rng.random_bool(0.8) { FEW_COPIES } else { Limits::default() };
         let next = next.or_else(|| advance(ring, &progress, up, limits));
         idle += 1;
