@@ -415,8 +415,10 @@ fn errors_say_what_happened_what_is_left_and_what_to_do() {
     let data = dir.path().to_str().expect("UTF-8");
     let ended = run(&["start", "--listen", "127.0.0.1:0", "--data", data]).with(1);
     parts(&ended);
-    let ended = run(&["start", "--listen", "nowhere", "--data", "/proc/none"]).with(2);
+    let ended = run(&["start", "--listen", "nowhere", "--data", "/proc/none"]).with(1);
     assert!(ended.err.contains("cannot listen on \"nowhere\""), "{}", ended.err);
+    let ended = run(&["start", "--listen", "nowhere:port", "--data", "/proc/none"]).with(2);
+    assert!(ended.err.contains("write HOST:PORT"), "{}", ended.err);
     let other = directory();
     let data = other.path().to_str().expect("UTF-8");
     let ended = run(&["start", "--listen", &peer.addr, "--data", data]).with(1);

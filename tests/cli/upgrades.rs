@@ -14,6 +14,9 @@ use super::tools::{free_addr, output_of};
 use crate::tools::TIMEOUT;
 use crate::tools::node_options;
 
+/// The format of a directory whose cluster has switched to the newest protocol.
+const NEWEST_FORMAT: u8 = 8;
+
 pub fn metrics(peer: &Peer) -> String {
     let mut stream = TcpStream::connect(&peer.addr).expect("it listens");
     stream
@@ -105,12 +108,12 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
     bob.run(&["bucket", "set", "b", "--available"]).with(0);
     bob.run(&["set", "add", "tags", "tea"]).with(0);
     assert_eq!((ann.stop(), bob.stop()), (0, 0));
-    assert_eq!([format_of(&data[0]), format_of(&data[1])], [7, 7]);
+    assert_eq!([format_of(&data[0]), format_of(&data[1])], [NEWEST_FORMAT; 2]);
 
     let backup = dir.path().join("backup");
     let paths = [&backup, &data[0]].map(|path| path.to_str().expect("UTF-8"));
     run(&["backup", paths[0], "--data", paths[1]]).with(0);
-    assert_eq!(format_of(&backup), 7);
+    assert_eq!(format_of(&backup), NEWEST_FORMAT);
 }
 
 #[test]
@@ -124,7 +127,7 @@ fn a_directory_of_format_6_opens_whole_and_is_upgraded() {
 }
 
 #[test]
-fn a_directory_of_format_7_opens_whole() {
+fn a_directory_of_format_7_opens_whole_and_is_upgraded() {
     fixture_opens_whole_and_is_upgraded(7);
 }
 
@@ -170,7 +173,7 @@ fn fixture_opens_whole_and_is_upgraded(format: u8) {
     assert_eq!(peer.typed("keys -b many").with(0).out.lines().count(), 1500);
     assert!(peer.typed("bucket list").with(0).out.contains("notes"));
     assert_eq!(peer.stop(), 0);
-    assert_eq!(format_of(&data), 7);
+    assert_eq!(format_of(&data), NEWEST_FORMAT);
 }
 
 #[test]

@@ -158,12 +158,6 @@ counts! {
     successors "successors taken in",
     /// Members removed after others had taken over all their partitions.
     gone "predecessors replaced",
-    /// New nodes that were down for a while after they had joined.
-    interrupted_copies "copies interrupted",
-    /// Epochs that an operator has forced.
-    forced_epochs "forced epochs",
-    /// Moments at which all nodes were ready, and the promise of that was checked.
-    promises_checked "checks while all were ready",
     /// Copies that operators gave up because partitions waited for them in vain.
     given_up "copies given up",
     /// Starts of nodes that catch up before they count for reads.
@@ -258,6 +252,12 @@ counts! {
     second_lists "second attempts at a sparse list",
     /// Stages of directed histories.
     stages "stages of directed histories",
+    /// New nodes that were down for a while after they had joined.
+    interrupted_copies "copies interrupted",
+    /// Epochs that an operator has forced.
+    forced_epochs "forced epochs",
+    /// Moments at which all nodes were ready, and the promise of that was checked.
+    promises_checked "checks while all were ready",
     /// Nodes that went back to a snapshot with their memory.
     snapshot_rollbacks "rollbacks with memory",
     /// Removals and changes of a TTL that were repeated after an unknown outcome.

@@ -280,6 +280,12 @@ impl Membership {
                 (member.number, known)
             })
             .collect();
+        // Such a node needs a moment to come back under a new ID, and must not count as stopped meanwhile.
+        for removed in before.values() {
+            for known in self.others.values_mut().filter(|known| known.addr == removed.addr) {
+                known.last_heard_at_address = known.last_heard_at_address.max(removed.last_heard);
+            }
+        }
         let mut members = Vec::from_iter(&ring.members);
         members.sort_by_key(|member| (member.since, member.number));
         self.by_age = members.into_iter().map(|member| member.number).collect();

@@ -56,6 +56,8 @@ pub(in crate::control) struct RemoteMember {
     pub last_heard: Option<Now>,
     /// When its last hello arrived. Hellos also take the addresses of seeds.
     pub last_hello: Option<Now>,
+    /// The last heartbeat of a member with the same address that has been removed from the ring.
+    pub last_heard_at_address: Option<Now>,
     /// Whether this node and its relays have had no ack for a while. No other member has been told
     /// yet.
     pub doubted: bool,
@@ -148,6 +150,7 @@ impl RemoteMember {
             boot,
             last_heard: None,
             last_hello: None,
+            last_heard_at_address: None,
             doubted: false,
             unreachable: false,
             missed_rounds: 0,
@@ -217,6 +220,12 @@ impl RemoteMember {
         !self.up
             && self.state() != Some(MemberState::Left)
             && self.last_heard.max(self.last_hello).is_some_and(is_recent)
+    }
+
+    /// Whether a member that has just been removed answered at this member's address.
+    pub fn has_lost_address_to_removed(&self, now: Now) -> bool {
+        let is_recent = |heard: Now| heard > self.since && now <= heard + MAX_DATAGRAM_DELAY;
+        !self.up && self.last_heard_at_address.is_some_and(is_recent)
     }
 
     /// Whether the member keeps answering although its data lanes are closed.

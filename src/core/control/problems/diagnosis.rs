@@ -80,6 +80,35 @@ impl Diagnosis<'_> {
         names.into_iter().collect()
     }
 
+    /// The advice for these down members. `lost` says that data that only they have is waited for.
+    pub fn recovery_advice(&self, down: &[MemberNumber], lost: bool) -> RecoveryAdvice {
+        let running = self.running_but_down();
+        let is_removable = |number: &&MemberNumber| {
+            let leaves = self.ring.member(**number).is_none_or(|member| member.leaving);
+            let is_done = if lost { self.ring.lost.contains(number) } else { leaves };
+            let needs_nothing = running.contains(number) || !lost && self.awaited.contains(number);
+            self.decides && !is_done && !needs_nothing
+        };
+        let remove =
+            down.iter().filter(is_removable).map(|it| member_names::command_name(self.ring, *it));
+        let remove = BTreeSet::from_iter(remove).into_iter().collect();
+        self.advice_to_start(down).or_remove(remove, lost)
+    }
+
+    /// The advice to bring these members back, without an alternative.
+    pub fn advice_to_start(&self, down: &[MemberNumber]) -> RecoveryAdvice {
+        let running = self.running_but_down();
+        // The node of such a member has another ID now, and starting it would not bring this one back.
+        let has_new_id = |number: &MemberNumber| {
+            self.awaited.contains(number)
+                || self.runs_on_earlier_directory(*number)
+                || self.ring.member(*number).is_some_and(|member| self.ring.is_reborn(member))
+        };
+        let absent = down.iter().copied().filter(|number| !has_new_id(number));
+        let (reconnect, start): (Vec<_>, Vec<_>) = absent.partition(|it| running.contains(it));
+        RecoveryAdvice::bring_back(self.names(&start), self.names(&reconnect))
+    }
+
     /// The advice for partitions that keep extra copies until these down members have caught up.
     pub fn catch_up_advice(&self, down: &[MemberNumber]) -> RecoveryAdvice {
         let replacement = |number: &MemberNumber| self.replacement(self.ring.member(*number)?);
@@ -173,8 +202,12 @@ impl Diagnosis<'_> {
     }
 
     /// Whether the node of a member that is down answers as the member that this one has replaced.
-    pub(super) fn runs_on_earlier_directory(&self, number: MemberNumber) -> bool {
+    fn runs_on_earlier_directory(&self, number: MemberNumber) -> bool {
         let Some(member) = self.ring.member(number) else { return false };
+        let known = self.members.others.get(&number);
+        if known.is_some_and(|known| known.has_lost_address_to_removed(self.me.now)) {
+            return true;
+        }
         let addr = |it: &Member| self.members.others.get(&it.number).map(|known| known.addr);
         self.ring.members.iter().any(|old| {
             let old_addr = addr(old).unwrap_or(self.members.local.addr);

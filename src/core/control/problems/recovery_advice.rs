@@ -4,14 +4,10 @@
 //! Invariants: nothing is advised that was done already, and no ring change unless it could be
 //! decided. Nobody is told to start a node that is known to run.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use ringdove_protocol::ring::{MemberNumber, NodeId};
+use ringdove_protocol::ring::NodeId;
 use ringdove_protocol::shell::Command;
-
-use super::diagnosis::Diagnosis;
-use crate::control::ring_analysis::member_names::command_name;
 
 /// A member that can replace the one that is down.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,41 +32,17 @@ pub(in crate::control) struct RecoveryAdvice {
     heir: Option<Box<Heir>>,
 }
 
-impl Diagnosis<'_> {
-    /// The advice for these down members. `lost` says that data that only they have is waited for.
-    pub fn recovery_advice(&self, down: &[MemberNumber], lost: bool) -> RecoveryAdvice {
-        let running = self.running_but_down();
-        let is_removable = |number: &&MemberNumber| {
-            let leaves = self.ring.member(**number).is_none_or(|member| member.leaving);
-            let is_done = if lost { self.ring.lost.contains(number) } else { leaves };
-            let needs_nothing = running.contains(number) || !lost && self.awaited.contains(number);
-            self.decides && !is_done && !needs_nothing
-        };
-        let remove = down.iter().filter(is_removable).map(|it| command_name(self.ring, *it));
-        let remove = BTreeSet::from_iter(remove).into_iter().collect();
-        RecoveryAdvice { remove, lost, ..self.advice_to_start(down) }
-    }
-
-    /// The advice to bring these members back, without an alternative.
-    pub(super) fn advice_to_start(&self, down: &[MemberNumber]) -> RecoveryAdvice {
-        let running = self.running_but_down();
-        // The node of such a member has another ID now, and starting it would not bring this one back.
-        let has_new_id = |number: &MemberNumber| {
-            self.awaited.contains(number)
-                || self.runs_on_earlier_directory(*number)
-                || self.ring.member(*number).is_some_and(|member| self.ring.is_reborn(member))
-        };
-        let absent = down.iter().copied().filter(|number| !has_new_id(number));
-        let (reconnect, start): (Vec<_>, Vec<_>) = absent.partition(|it| running.contains(it));
-        RecoveryAdvice {
-            start: self.names(&start),
-            reconnect: self.names(&reconnect),
-            ..RecoveryAdvice::default()
-        }
-    }
-}
-
 impl RecoveryAdvice {
+    /// The advice to start some members, and to mend the connections to those that run.
+    pub fn bring_back(start: Vec<String>, reconnect: Vec<String>) -> Self {
+        RecoveryAdvice { start, reconnect, ..RecoveryAdvice::default() }
+    }
+
+    /// Adds the alternative to remove these members, which gives up their data if they are `lost`.
+    pub fn or_remove(self, remove: Vec<String>, lost: bool) -> Self {
+        RecoveryAdvice { remove, lost, ..self }
+    }
+
     /// The advice for a member whose data has joined again as another member, which runs at `addr`.
     pub fn replace(old: NodeId, new: NodeId, addr: SocketAddr) -> Self {
         RecoveryAdvice {

@@ -19,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ring::{Change, Epoch, Feature, Member, MemberNumber, Partition, Ring};
 
-use super::change::{finish_zone_changes, successor, undo};
-use super::{Progress, Stage, same_members};
+use super::change::finish_zone_changes;
+use super::{Progress, Stage, same_members, successor, undo};
 
 /// Limits on how much changes at once.
 #[derive(Debug, Clone, Copy)]

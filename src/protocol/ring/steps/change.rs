@@ -5,16 +5,13 @@
 use std::net::SocketAddr;
 
 use crate::causality::Actor;
-use crate::ring::{
-    Change, Epoch, MAX_NAME, Member, MemberNumber, NodeId, Partition, REVOKED_MAX, Ring, is_name,
-};
+use crate::ring::{MAX_NAME, Member, MemberNumber, NodeId, REVOKED_MAX, Ring, is_name};
 use crate::rules::{Rule, holds};
 
 use super::goals::set_goals;
-use super::origins;
 use super::refusal::{Refused, refused};
-use super::same_members;
 use super::setting::{self, SettingChange};
+use super::{origins, same_members, successor, undo};
 
 /// A node that will become a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -216,13 +213,6 @@ fn needs_new_plan(ring_change: &RingChange, next: &Ring) -> bool {
         | RingChange::Setting(SettingChange::Copies(_))
         | RingChange::Rebalance => true,
     }
-}
-
-/// The ring that would follow without any change.
-pub(super) fn successor(ring: &Ring) -> Ring {
-    let given = ring.members.iter().map(|member| member.number.0).max().unwrap_or(0);
-    let (epoch, previous) = (Epoch(ring.epoch.0 + 1), ring.hash());
-    Ring { epoch, previous, highest: given.max(ring.highest), ..ring.clone() }
 }
 
 /// The next ring, with these actors retired; `None` if one of them is retired already.
@@ -524,14 +514,5 @@ fn undo_for(next: &mut Ring, leaving: MemberNumber) {
         if partition.incoming() == Some(leaving) {
             undo(partition, epoch);
         }
-    }
-}
-
-/// Undoes a prepare step.
-pub(super) fn undo(partition: &mut Partition, epoch: Epoch) {
-    if let Some(Change::Prepare { incoming, .. }) = partition.change {
-        (partition.change, partition.since) = (None, epoch);
-        // The incoming replica may have part of a copy, which it must hand back and drop.
-        partition.former.push(incoming);
     }
 }

@@ -7,8 +7,7 @@ use crate::ring::planner::plan;
 use crate::ring::{Feature, MemberNumber, Partition, Ring};
 use crate::rules::{Rule, holds};
 
-use super::change::{successor, undo};
-use super::{origins, same_members};
+use super::{origins, same_members, successor, undo};
 
 /// The next ring, with new goals for the partitions that were planned for members that are `gone`,
 /// as far as others can take them. `None` if that helps no partition.

@@ -200,3 +200,21 @@ impl Ring {
 fn same_members(a: &[MemberNumber], b: &[MemberNumber]) -> bool {
     a.len() == b.len() && a.iter().all(|replica| b.contains(replica))
 }
+
+/// The ring that would follow without any change.
+#[cfg(feature = "node")]
+fn successor(ring: &Ring) -> Ring {
+    let given = ring.members.iter().map(|member| member.number.0).max().unwrap_or(0);
+    let (epoch, previous) = (Epoch(ring.epoch.0 + 1), ring.hash());
+    Ring { epoch, previous, highest: given.max(ring.highest), ..ring.clone() }
+}
+
+/// Undoes a prepare step.
+#[cfg(feature = "node")]
+fn undo(partition: &mut Partition, epoch: Epoch) {
+    if let Some(super::Change::Prepare { incoming, .. }) = partition.change {
+        (partition.change, partition.since) = (None, epoch);
+        // The incoming replica may have part of a copy, which it must hand back and drop.
+        partition.former.push(incoming);
+    }
+}

@@ -2,8 +2,7 @@
 //!
 //! Not here: what the steps are for (`ring::history`).
 
-use super::change::successor;
-use super::{Report, Stage};
+use super::{Report, Stage, successor};
 use crate::ring::{CLOCK_SKEW_MAX_MS, PreparationStep, Ring};
 
 /// The next ring, in which the preparation has taken a step. `None` while a report is missing.

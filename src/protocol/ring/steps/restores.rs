@@ -5,8 +5,7 @@
 //!
 //! Not here: when a shard asks for it (`shard::local_replica::turns`).
 
-use super::change::successor;
-use super::{Report, Stage};
+use super::{Report, Stage, successor};
 use crate::ring::Ring;
 
 /// How many restores a ring remembers. A shard that misses its own reports it again.
