@@ -48,7 +48,8 @@ fn a_node_that_was_replaced_for_lack_of_its_volume_rejoins_when_it_has_that_agai
     fs::rename(&data, &volume).unwrap();
     cluster.start_node(2);
     cluster.wait_until_ready(2);
-    put(&cluster.client(0), "changed", "new", Level::All);
+    block_on(cluster.client(0).put(&crate::key("changed"), "new").level(Level::All).send())
+        .unwrap();
 
     cluster.kill(2);
     fs::remove_dir_all(&data).unwrap();
