@@ -52,6 +52,7 @@ impl<E: From<RequestError>> Client<E> {
             after: String::new(),
             limit: DEFAULT_PAGE_SIZE,
             for_deletion: false,
+            patience_ms: 0,
         };
         KeysRequest {
             client: self.with_error_type(),

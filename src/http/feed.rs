@@ -44,10 +44,11 @@ pub(crate) fn query(
     // A browser reconnects to the same address, so the header is the later of the two.
     let cursors = [headers::text(headers, &LAST_EVENT_ID)?, query.take("after")];
     let cursor = cursors.into_iter().flatten().find(|text| !text.is_empty());
-    let asked = ChangeQuery::new(bucket)
-        .with_prefix(query.take("prefix").unwrap_or_default())
+    let mut asked = ChangeQuery::new(bucket)
+        .with_prefix(query.key("prefix").unwrap_or_default())
         .with_conflicts_only(query.switch("conflicts")?)
         .with_cursor(cursor.as_deref().map(parse_cursor).transpose()?);
+    asked.patience_ms = query.patience()?;
     let asked = if !wants_events(headers) {
         let limit = query.number("limit", CHANGES_MAX)?.clamp(1, CHANGES_MAX);
         asked.with_limit(limit).with_wait_ms(query.wait()?.unwrap_or(0))

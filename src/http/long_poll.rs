@@ -7,12 +7,14 @@
 use hyper::header::CONTENT_TYPE;
 use hyper::{HeaderMap, StatusCode};
 use ringdove_protocol::key::Key;
-use ringdove_protocol::wire::{Action, Operation, Read, Version, Watch, Watched};
+use ringdove_protocol::wire::{
+    Action, Get, GetReply, Operation, Options, Read, Version, Watch, Watched,
+};
 
 use super::headers::{set, set_short};
 use super::preconditions::{Preconditions, set_etag};
 use super::problem::Problem;
-use super::reads::{Form, KeyRead, state_response};
+use super::reads::{Form, KeyRead, get_response, state_response};
 use super::{FullResponse, json};
 
 /// A read that waits for a change.
@@ -22,6 +24,15 @@ pub(crate) struct LongPoll {
     read: Read,
     /// The version that the client has.
     version: Option<Version>,
+}
+
+/// What a long poll has found.
+#[derive(Debug)]
+pub(crate) enum Polled {
+    /// The answer of a replica that has watched the key.
+    Watched(Watched),
+    /// Another version than the client has, from a plain read.
+    Read(GetReply),
 }
 
 impl LongPoll {
@@ -48,15 +59,50 @@ impl LongPoll {
             .with_timeout_ms(get.timeout_ms)
     }
 
+    /// The key that is polled.
+    pub(crate) fn key(&self) -> &Key {
+        &self.read.get.key
+    }
+
+    /// The options of the poll's reads.
+    pub(crate) fn options(&self) -> Options {
+        self.read.options
+    }
+
+    /// The read that stands in for the watch while no replica can serve that. Like a watch, it goes
+    /// on without a floor that cannot be met.
+    pub(crate) fn plain_read(&self) -> Read {
+        let get = Get { floor: Default::default(), ..self.read.get.clone() };
+        Read { get, options: self.read.options }
+    }
+
+    /// What the reply to [`LongPoll::plain_read`] means to the client.
+    pub(crate) fn judge(&self, reply: GetReply) -> Polled {
+        match self.version.is_some() && reply.version() == self.version {
+            true => Polled::Watched(Watched { is_short: true, ..Watched::UNCHANGED }),
+            false => Polled::Read(reply),
+        }
+    }
+
     /// Renders a node's answer. Every response has the `etag` and the `ringdove-floor` that the
     /// next poll sends.
-    pub(crate) fn response(&self, key: &Key, form: Form, watched: Watched) -> FullResponse {
-        let (mut response, floor) = match watched.changed {
-            Some(state) => (state_response(key, form, *state, watched.is_short), &watched.floor),
-            None => (self.not_modified(watched.is_short), &self.read.get.floor),
+    pub(crate) fn response(&self, form: Form, polled: Polled) -> FullResponse {
+        let mut floor = self.read.get.floor.clone();
+        let mut response = match polled {
+            Polled::Watched(Watched { changed: Some(state), floor: next, is_short }) => {
+                floor = next;
+                state_response(self.key(), form, *state, is_short)
+            }
+            Polled::Watched(Watched { is_short, .. }) => self.not_modified(is_short),
+            Polled::Read(reply) => {
+                let mut response = get_response(self.key(), form, reply);
+                // The read went without the floor, even if it has met its level.
+                set_short(response.headers_mut(), true);
+                response
+            }
         };
         if !floor.is_empty() {
-            let floor = data_encoding::BASE64URL_NOPAD.encode(floor);
+            let floor = data_encoding::BASE64URL_NOPAD.encode(&floor);
             set(response.headers_mut(), "ringdove-floor", floor);
         }
         response

@@ -34,6 +34,7 @@
 //! (`server`), and the JSON of answers (`render`).
 
 pub(crate) mod batch_lines;
+pub(crate) mod cluster_id;
 pub(crate) mod conditional;
 pub(crate) mod console;
 pub(crate) mod content;

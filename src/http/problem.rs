@@ -15,6 +15,9 @@ use crate::render::json_line;
 /// The code of the error for a body with a content coding.
 pub(super) const UNSUPPORTED_ENCODING: &str = "unsupported_encoding";
 
+/// The code of the error for a request that has reached too few replicas.
+pub(crate) const LEVEL_NOT_MET: &str = "level_not_met";
+
 /// An error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Problem {
@@ -194,7 +197,7 @@ impl Problem {
             FailureCode::LevelNotMet if matches!(reason, FailureReason::SerialNotDecided) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "not_decided")
             }
-            FailureCode::LevelNotMet => (StatusCode::SERVICE_UNAVAILABLE, "level_not_met"),
+            FailureCode::LevelNotMet => (StatusCode::SERVICE_UNAVAILABLE, LEVEL_NOT_MET),
             FailureCode::Overloaded => (StatusCode::SERVICE_UNAVAILABLE, "overloaded"),
             FailureCode::ReadOnly => (StatusCode::SERVICE_UNAVAILABLE, "read_only"),
             FailureCode::NotReady => (StatusCode::SERVICE_UNAVAILABLE, "not_ready"),

@@ -14,6 +14,8 @@ use crate::render::words::{parse_moment, parse_time_span};
 
 /// The read level that makes a read a serial operation.
 const SERIAL: &str = "serial";
+/// The name of `r` in the OpenAPI document. A generated client in Go cannot have a parameter `r`.
+const READ_LEVEL: &str = "read_level";
 /// The parameters that are keys or parts of keys.
 const KEY_PARAMETERS: [&str; 3] = ["prefix", "start", "end"];
 
@@ -31,7 +33,10 @@ impl Query {
         let mut query = Query::default();
         for pair in text.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let name = plain(name)?;
+            let name = match plain(name)? {
+                name if name == READ_LEVEL => "r".to_owned(),
+                name => name,
+            };
             if query.texts.contains_key(&name) || query.keys.contains_key(&name) {
                 return Err(Problem::invalid(format!("?{name} came twice"), "give it once"));
             }
@@ -132,6 +137,14 @@ impl Query {
         Ok(u32::try_from(time.as_millis()).unwrap_or(u32::MAX))
     }
 
+    /// Takes the options of a list or of the feed. Returns how long it waits for members in each of
+    /// its at most two rounds, in milliseconds. 0 stands for the node's default.
+    pub(crate) fn patience(&mut self) -> Result<u32, Problem> {
+        // Both always go on with the members that answer, so a client may say so in any request.
+        self.switch("available")?;
+        Ok(self.timeout()?.div_ceil(2))
+    }
+
     /// Takes a time of the past, in milliseconds since 1970.
     pub(crate) fn moment(&mut self, name: &str, now_ms: u64) -> Result<Option<u64>, Problem> {
         self.take(name)
@@ -197,6 +210,7 @@ mod tests {
         assert_eq!((read.timeout(), read.number("limit", 100)), (Ok(90_000), Ok(7)));
         assert_eq!(read.end(), Ok(()));
         assert_eq!(query("").timeout(), Ok(0));
+        assert_eq!(query("read_level=all").level("r"), Ok(Some(Level::All)));
         let mut spelled = query("local=True&available=no%0D");
         assert_eq!((spelled.switch("local"), spelled.switch("available")), (Ok(true), Ok(false)));
     }
@@ -204,6 +218,7 @@ mod tests {
     #[test]
     fn what_is_wrong_is_told_and_never_guessed() {
         assert!(Query::of(Some("w=one&w=all")).is_err());
+        assert!(Query::of(Some("r=one&read_level=all")).is_err());
         assert!(Query::of(Some("w=%f")).is_err());
         assert!(query("w=most").level("w").is_err());
         assert!(query("w=0").level("w").is_err());

@@ -211,13 +211,21 @@ pub(crate) fn keys(bucket: String, mut query: Query) -> Result<KeyQuery, Problem
         after: query.take("after").unwrap_or_default(),
         limit: query.number("limit", DEFAULT_KEYS_LIMIT)?.max(1),
         for_deletion: false,
+        patience_ms: query.patience()?,
     };
     query.end()?;
     Ok(question)
 }
 
+/// Renders a page of a list.
+pub(crate) fn key_page(page: &TypedKeyPage) -> FullResponse {
+    let mut response = json(render::key_page_json(page));
+    set_short(response.headers_mut(), !page.missing.is_empty());
+    response
+}
+
 /// The question for the next page of a list that has fewer keys than its client asked for. `None`
-/// if the list is complete or long enough.
+/// if the list has ended or is long enough.
 pub(crate) fn next_page(asked: &KeyQuery, list: &TypedKeyPage) -> Option<KeyQuery> {
     let count = u32::try_from(list.keys.len()).unwrap_or(u32::MAX);
     let limit = asked.limit.min(MAX_KEYS_PER_RESPONSE).saturating_sub(count);

@@ -47,15 +47,21 @@ pub(crate) fn key_text(key: &[u8]) -> String {
     }
 }
 
-/// A page of keys as `{keys: [{bucket, key, siblings}], next, missing}`. `next` is empty on the
-/// last page.
+/// A page of keys as `{keys: [{bucket, key, siblings}], next, missing, complete}`. `next` is empty
+/// on the last page.
 pub(crate) fn key_page_json(page: &TypedKeyPage) -> String {
     #[derive(Serialize)]
     struct Page<'a> {
         keys: Vec<KeyJson<'a>>,
         next: &'a str,
         missing: &'a [String],
+        complete: bool,
     }
     let keys = page.keys.iter().map(KeyJson::typed);
-    json_line(&Page { keys: keys.collect(), next: &page.next, missing: &page.missing })
+    json_line(&Page {
+        keys: keys.collect(),
+        next: &page.next,
+        missing: &page.missing,
+        complete: page.missing.is_empty(),
+    })
 }

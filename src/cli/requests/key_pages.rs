@@ -138,7 +138,14 @@ impl KeyPages {
     ) -> Result<Option<Vec<TypedKey>>, CliError> {
         let Some(after) = self.next.clone() else { return Ok(None) };
         let KeyRange { bucket, prefix, .. } = self.range.clone();
-        let query = KeyQuery { bucket, prefix, after, limit, for_deletion: self.for_deletion };
+        let query = KeyQuery {
+            bucket,
+            prefix,
+            after,
+            limit,
+            for_deletion: self.for_deletion,
+            patience_ms: 0,
+        };
         let mut page = self.ask(query).await?;
         self.next = (!page.next.is_empty()).then_some(page.next);
         self.missing.extend(page.missing);

@@ -246,6 +246,11 @@ impl ShardConfig {
         }
     }
 
+    /// Returns how long a list or the feed waits for members. A `patience_ms` of 0 selects the default.
+    pub(super) fn question_patience(&self, patience_ms: u32) -> Duration {
+        if patience_ms == 0 { self.question_timeout } else { self.timeout(patience_ms) }
+    }
+
     /// How many members the commands of one batch may visit before no further command joins them.
     #[inline]
     pub(super) fn members_per_batch(&self) -> usize {

@@ -76,10 +76,13 @@ impl RequestContext {
             _ => {}
         }
         let bucket = key.bucket();
+        Problem::refused(reason, (!self.is_available(bucket, options)).then_some(bucket))
+    }
+
+    /// Whether a request is available, by its own options or by the policy of its bucket.
+    pub(super) fn is_available(&self, bucket: &str, options: Options) -> bool {
         let policy = self.view().and_then(|view| view.ring.policies.of(bucket).copied());
-        let is_available =
-            options.available || options.by_policy && policy.is_some_and(|it| it.available);
-        Problem::refused(reason, (!is_available).then_some(bucket))
+        options.available || options.by_policy && policy.is_some_and(|it| it.available)
     }
 
     /// The error if the client's credentials have become invalid since its request began. A body or

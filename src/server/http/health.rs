@@ -20,7 +20,6 @@ use crate::http::{FullResponse, respond, text};
 use crate::render::paint::Paint;
 use crate::render::{StatusDetails, status_text};
 use crate::server::metrics::gauges::ShardGauges;
-use crate::server::network::http_client::CLUSTER_HEADER;
 use crate::server::queues::inbox::Completion;
 use crate::server::queues::local_client::LocalClient;
 use crate::server::state::context::NodeContext;
@@ -53,12 +52,7 @@ pub(super) async fn answer(
     bucket.as_ref().map(|bucket| Key::new(bucket, b"k")).transpose()?;
     query.end()?;
     match health {
-        Health::Live => {
-            let mut response = check_response(&live(context).await, verbose);
-            let cluster = context.ring().map_or("none".to_owned(), |ring| ring.cluster.to_string());
-            response.headers_mut().insert(CLUSTER_HEADER, cluster.try_into().expect("it is ASCII"));
-            Ok(response)
-        }
+        Health::Live => Ok(check_response(&live(context).await, verbose)),
         Health::Ready => Ok(check_response(&ready(context).await, verbose)),
         Health::Buckets => Ok(check_response(&buckets(context, bucket.as_deref()).await, verbose)),
         Health::Cluster => cluster(context, verbose).await,

@@ -31,10 +31,16 @@ pub(super) async fn list(
     bounds: Option<KeyBounds>,
 ) -> Result<TypedKeyPage, Problem> {
     let began = Instant::now();
+    let budget = match asked.patience_ms {
+        0 => LIST_TIME_BUDGET,
+        ms => LIST_TIME_BUDGET.min(Duration::from_millis(ms.into())),
+    };
     let mut list = page(context, asked.clone().into_request(bounds.clone())).await?;
-    while began.elapsed() < LIST_TIME_BUDGET
-        && let Some(rest) = reads::next_page(&asked, &list)
+    while began.elapsed() < budget
+        && let Some(mut rest) = reads::next_page(&asked, &list)
     {
+        // Up to half of the client's timeout is used up by now.
+        rest.patience_ms = rest.patience_ms.div_ceil(2);
         // The keys so far are a valid page, too. If the problem lasts, the client sees it when it
         // asks for the next page.
         let Ok(more) = page(context, rest.into_request(bounds.clone())).await else { break };
@@ -67,6 +73,7 @@ pub(super) async fn buckets(
             after,
             limit: COUNTED_KEYS_PER_PAGE,
             for_deletion: false,
+            patience_ms: 0,
         }
         .into_request(None)
     };

@@ -30,8 +30,8 @@ use crate::http::route::{Route, View};
 use crate::http::transactions;
 use crate::http::writes::{self, WriteSummary};
 use crate::http::{
-    self, FullResponse, conditional, console, content, guard, json, leases, negotiation, openapi,
-    renewals, ring_changes,
+    self, FullResponse, cluster_id, conditional, console, content, guard, json, leases,
+    negotiation, openapi, renewals, ring_changes,
 };
 use crate::render::{self, StatusDetails, Volume};
 use crate::server::auth::access::{Access, NEEDS_TLS};
@@ -50,11 +50,16 @@ pub(super) async fn answer(
     mut context: RequestContext,
     request: Request<Incoming>,
 ) -> Response<Content> {
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
     let mut body = Upload::of(&head, body);
-    let response = respond(&mut context, &head, &mut body).await;
+    let response = match cluster_id::check(&mut head.headers, context.cluster()) {
+        Ok(()) => respond(&mut context, &head, &mut body).await,
+        Err(problem) => Err(problem),
+    };
     let mut response = response
         .unwrap_or_else(|problem| body::sized(&context.connection.memory, problem.response()));
+    // The node may have found its cluster while the request waited.
+    cluster_id::name(response.headers_mut(), context.cluster());
     // hyper closes a connection whose body is unread. Without this header the client would send its
     // next request on it.
     if !body.finish().await {
@@ -269,7 +274,7 @@ async fn handle_other_route(
             let mut query = query;
             let bounds = reads::key_bounds(&mut query)?;
             let list = keys::list(context, reads::keys(bucket, query)?, bounds).await?;
-            Ok(json(render::key_page_json(&list)))
+            Ok(reads::key_page(&list))
         }
     }
 }
@@ -284,11 +289,7 @@ async fn read(
     let read = reads::get(key.clone(), query, &head.headers)?;
     if let Some(wait_ms) = wait_ms {
         let poll = LongPoll::of(read, &head.headers)?;
-        return Ok(poll.response(
-            &key,
-            form,
-            Box::pin(long_poll::wait(context, &poll, wait_ms)).await?,
-        ));
+        return Ok(poll.response(form, Box::pin(long_poll::wait(context, &poll, wait_ms)).await?));
     }
     let read = match read {
         KeyRead::Plain(read) => read,

@@ -22,13 +22,11 @@ use ringdove_protocol::ring::ClusterId;
 use smol_hyper::rt::FuturesIo;
 
 use crate::http::FullResponse;
+use crate::http::cluster_id::CLUSTER;
 
 /// How long an idle connection is used again. A node closes it after 60 s, and a request that is
 /// sent at that moment would have an unknown outcome.
 const MAX_IDLE: Duration = Duration::from_secs(30);
-
-/// The header of `/health/live` that names the node's cluster. Earlier releases do not send it.
-pub(in crate::server) const CLUSTER_HEADER: &str = "ringdove-cluster";
 
 /// Why a request has no response.
 #[derive(Debug, thiserror::Error)]
@@ -169,7 +167,7 @@ impl Connection {
                 .await
                 .map_err(|_| failed(deadline.missed(DialStep::Hello)))?
                 .map_err(|error| failed(DialError::of(DialStep::Hello, error)))?;
-            let theirs = answer.headers().get(CLUSTER_HEADER).and_then(|it| it.to_str().ok());
+            let theirs = answer.headers().get(CLUSTER).and_then(|it| it.to_str().ok());
             if let Some((own, theirs)) = limits.cluster.zip(theirs)
                 && own.to_string() != theirs
             {

@@ -208,6 +208,12 @@ impl NodeContext {
         self.identity().ring.clone()
     }
 
+    /// The ID of the node's cluster, once it has a ring.
+    #[cfg(feature = "http")]
+    pub(in crate::server) fn cluster(&self) -> Option<ringdove_protocol::ring::ClusterId> {
+        self.identity().ring.as_ref().map(|ring| ring.cluster)
+    }
+
     /// The hello with which this node dials another.
     pub(in crate::server) fn hello(&self, purpose: Purpose) -> Hello {
         Hello::to_node(purpose, self.ring().as_deref())

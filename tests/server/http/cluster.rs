@@ -124,3 +124,18 @@ fn the_front_page_and_the_metrics_say_how_the_node_is() {
         assert!(page.contains(sample), "{sample} is not in\n{page}");
     }
 }
+
+#[test]
+fn each_answer_names_its_cluster_and_a_request_for_another_has_no_effect() {
+    let cluster = crate::Cluster::start(&[1]);
+    let status = cluster.http(0, "GET /v1/status", "").json();
+    let id = status["cluster_id"].as_str().unwrap();
+    for line in ["GET /v1/kv/b/k", "GET /nowhere", "GET /health/live", "GET /v1/changes/b"] {
+        assert_eq!(cluster.http(0, line, "").header("ringdove-cluster"), Some(id), "{line}");
+    }
+    let put =
+        |id| super::ask(cluster.addrs[0], "PUT /v1/kv/b/k", &[("ringdove-cluster", id)], b"v");
+    assert_eq!(put("0123").problem(), "421 wrong_cluster");
+    assert_eq!(cluster.http(0, "GET /v1/kv/b/k", "").status, 404);
+    assert_eq!(put(id).status, 200);
+}

@@ -27,7 +27,7 @@ fn a_page_has_the_only_key_of_a_bucket_although_many_others_come_first() {
     }
     // Cursors of all lengths are taken.
     let rest = http.ask("GET /v1/kv/tiny?after=18446744073709551615", &[], b"").json();
-    assert_eq!(rest, json!({"keys": [], "next": "", "missing": []}));
+    assert_eq!(rest, json!({"keys": [], "next": "", "missing": [], "complete": true}));
 }
 
 #[test]
@@ -85,4 +85,22 @@ fn buckets_are_counted_across_pages_and_without_deleted_keys() {
     assert!(is_complete);
     assert_eq!(json!(counts), json!({"many": 6_000, "tiny": 1}));
     assert_eq!(http.ask("GET /v1/buckets?after=x", &[], b"").status, 400);
+}
+
+#[test]
+fn a_page_without_a_quorum_says_that_it_is_incomplete() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    assert_eq!(cluster.http(0, "PUT /v1/kv/b/k?w=all", "v").status, 200);
+    cluster.cut_off_first();
+    for options in ["", "sorted", "available&timeout=20s"] {
+        let line = format!("GET /v1/kv/b?{options}");
+        let alone = cluster.http(0, &line, "");
+        assert_eq!((alone.status, alone.header("ringdove-short")), (200, Some("true")));
+        assert_eq!(alone.json()["complete"], false, "{options}");
+        let with_quorum = cluster.http(1, &line, "");
+        assert_eq!(with_quorum.header("ringdove-short"), None);
+        assert_eq!(with_quorum.json()["complete"], true, "{options}");
+    }
+    let feed = cluster.http(0, "GET /v1/changes/b?available&timeout=20s&prefix=%ff", "");
+    assert_eq!(feed.json()["missing"].as_array().map(Vec::len), Some(2));
 }

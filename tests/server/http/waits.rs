@@ -250,3 +250,32 @@ fn a_node_serves_10_000_clients_of_which_5_000_wait() {
     // The end that closes first keeps its port for a minute, and other tests need ports.
     drop(node);
 }
+
+#[test]
+fn an_available_long_poll_follows_the_hints_of_a_node_without_any_replica() {
+    let cluster = Cluster::start(&[1; 4]);
+    let (alone, others) = cluster.addrs.split_at(1);
+    cluster.links.split(&[alone, others]);
+    cluster.wait_for_up(0, 1);
+    // A replica would know that the key has no value.
+    let mut paths = (0..1_000).map(|number| format!("/v1/kv/b/k{number}?available"));
+    let path =
+        paths.find(|path| cluster.http(0, &format!("GET {path}"), "").status == 503).unwrap();
+    let add = |value| assert_eq!(cluster.http(0, &format!("PUT {path}&blind"), value).status, 200);
+    add("tea");
+    let first = cluster.http(0, &format!("GET {path}&wait=1m"), "");
+    assert_eq!((first.status, first.text()), (200, "tea".to_owned()));
+    assert_eq!(first.header("ringdove-source"), Some("hints"));
+
+    let known = [("if-none-match", first.etag()), JSON];
+    let unchanged = ask(alone[0], &format!("GET {path}&wait=10ms"), &known, b"");
+    assert_eq!((unchanged.status, unchanged.header("ringdove-short")), (304, Some("true")));
+    let mut poll = Http::to(alone[0]);
+    poll.begin(&format!("GET {path}&wait=1m"), &known, b"");
+    await_waiting(alone[0], 1);
+    add("jam");
+    assert_eq!(poll.answer(false).json()["values"].as_array().map(Vec::len), Some(2));
+
+    let strict = path.replace("available", "wait=1m");
+    assert_eq!(cluster.http(0, &format!("GET {strict}"), "").problem(), "503 level_not_met");
+}

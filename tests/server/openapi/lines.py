@@ -33,6 +33,7 @@ for name in [*FIELDS, "idempotency_key", "unknown"]:
 node = http.client.HTTPConnection(sys.argv[1], timeout=60)
 node.request("GET", "/openapi.json")
 components = json.load(node.getresponse())["components"]
+components["schemas"]["Line"] |= components["schemas"]["Line"]["x-rules"]
 schema = jsonschema_rs.validator_for({"$ref": "#/components/schemas/Line", "components": components})
 body = "".join(json.dumps(line) + "\n" for line in lines)
 node.request("POST", "/v1/kv/b", body, {"content-type": "application/jsonl"})

@@ -49,8 +49,14 @@ pub fn dbsize(settings: &mut Settings, _: &Arguments) -> StepResult {
         return count_from(settings, String::new(), 0);
     }
     let first_key_from = |after: String| {
-        let query =
-            KeyQuery { bucket: None, prefix: Vec::new(), after, limit: 1, for_deletion: false };
+        let query = KeyQuery {
+            bucket: None,
+            prefix: Vec::new(),
+            after,
+            limit: 1,
+            for_deletion: false,
+            patience_ms: 0,
+        };
         query.into_request(Some(KeyBounds::default()))
     };
     let behind_default = KeyBounds::cursor_at(&[DEFAULT_BUCKET.as_bytes(), &[1]].concat());

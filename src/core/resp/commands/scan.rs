@@ -166,6 +166,7 @@ pub(super) fn query(settings: &Settings, pattern: &[u8], after: String, limit: u
         after,
         limit,
         for_deletion: false,
+        patience_ms: 0,
     }
 }
 

@@ -394,7 +394,8 @@ impl Shard {
         };
         match question {
             Question::Keys { bucket, prefix, after, limit } => {
-                let query = KeyQuery { bucket, prefix, after, limit, for_deletion: false };
+                let query =
+                    KeyQuery { bucket, prefix, after, limit, for_deletion: false, patience_ms: 0 };
                 self.lists.on_question(core, &self.hints, origin, query, None);
             }
             Question::Explain { .. }

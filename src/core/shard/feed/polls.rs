@@ -43,6 +43,8 @@ struct Poll {
     is_waiting: bool,
     /// When the part is finished without the pending shards.
     deadline: Duration,
+    /// How long the pending shards may take once their wait is over.
+    patience: Duration,
 }
 
 /// The parts of pages that a shard collects.
@@ -124,8 +126,9 @@ impl Polls {
                 pending.insert((member, shard));
             }
         }
-        let deadline = core.end_of_wait(wait_ms) + core.config.question_timeout;
-        let poll = Poll { origin, pending, part, is_waiting: wait_ms > 0, deadline };
+        let patience = core.config.question_patience(query.patience_ms);
+        let deadline = core.end_of_wait(wait_ms) + patience;
+        let poll = Poll { origin, pending, part, is_waiting: wait_ms > 0, deadline, patience };
         core.waits.insert(ReplyTo::Client(origin), id);
         self.waiting.insert(id, deadline, 0, poll);
         Ok((PollId { member: view.me, request: id }, read_of(view.me, own)))
@@ -144,8 +147,8 @@ impl Polls {
             return self.waiting.restore(id, poll);
         }
         if !page.changes.is_empty() {
-            let patience = core.config.question_timeout / STRAGGLER_WAIT_DIVISOR;
-            poll.deadline = poll.deadline.min(core.now.elapsed + patience);
+            let straggler_wait = core.config.question_timeout / STRAGGLER_WAIT_DIVISOR;
+            poll.deadline = poll.deadline.min(core.now.elapsed + straggler_wait);
         }
         poll.part.pages.insert(from, page);
         self.hurry(core, id, poll);
@@ -216,7 +219,7 @@ impl Polls {
             core.waits.remove(&ReplyTo::Client(poll.origin));
             return core.effects.push(Effect::FeedPart(poll.origin, poll.part));
         }
-        poll.deadline = poll.deadline.min(core.now.elapsed + core.config.question_timeout);
+        poll.deadline = poll.deadline.min(core.now.elapsed + poll.patience);
         self.waiting.rearm(id, poll.deadline);
         self.waiting.restore(id, poll);
     }

@@ -69,6 +69,8 @@ struct PageRequest {
     is_sparse: bool,
     /// See [`KeyQuery::for_deletion`].
     for_deletion: bool,
+    /// How long each round waits for the members that a quorum needs.
+    patience: Duration,
     /// The state of a page in byte order.
     sorted: Option<SortedPage>,
 }
@@ -119,12 +121,14 @@ impl Lists {
         query: KeyQuery,
         bounds: Option<KeyBounds>,
     ) {
-        let KeyQuery { bucket, prefix, after, limit, for_deletion } = query;
+        let KeyQuery { bucket, prefix, after, limit, for_deletion, patience_ms } = query;
+        let patience = core.config.question_patience(patience_ms);
         let wanted = KeyFilter { bucket, prefix };
         let limit = limit.clamp(1, core.config.list_max);
         let asked = match bounds {
             None => KeyPage::first_token(&after).map(|from| PageRequest {
                 for_deletion,
+                patience,
                 is_sparse: wanted.bucket.is_some(),
                 wanted,
                 from,
@@ -134,6 +138,7 @@ impl Lists {
             Some(KeyBounds { start, end, has_history }) => {
                 KeyBounds::first_name(&after).map(|from| PageRequest {
                     for_deletion,
+                    patience,
                     wanted,
                     from: Token(0),
                     limit: sorted::share_of(limit, core.config.shards),
@@ -148,7 +153,7 @@ impl Lists {
         let Some(asked) = asked else {
             return core.refuse(ReplyTo::Client(origin), Token(0), FailureReason::InvalidCursor);
         };
-        self.begin(core, hints, origin, asked, core.now.elapsed + core.config.question_timeout);
+        self.begin(core, hints, origin, asked, core.now.elapsed + patience);
     }
 
     /// Asks all replicas that are up, and the members that may keep hints.
@@ -219,8 +224,8 @@ impl Lists {
                 }
             }
         }
-        let patience = core.config.question_timeout / STRAGGLER_WAIT_DIVISOR;
-        self.waiting.begin(id, (core.now.elapsed + patience).min(deadline), 0);
+        let straggler_wait = core.config.question_timeout / STRAGGLER_WAIT_DIVISOR;
+        self.waiting.begin(id, (core.now.elapsed + straggler_wait).min(deadline), 0);
         if let Some(token) = draft.own_list.as_ref().and_then(|list| warm_list(core, id, list)) {
             core.gate.hold(token, Held::List(id));
             return self.waiting.restore(id, draft);
@@ -340,7 +345,7 @@ impl Lists {
     ) {
         if draft.asked.is_sparse && draft.lacks_clocks() {
             // The second attempt gets its own time, because a late member may have used this up.
-            draft.deadline = core.now.elapsed + core.config.question_timeout;
+            draft.deadline = core.now.elapsed + draft.asked.patience;
             draft.asked.is_sparse = false;
             if !holds(Rule::ListAsksAgain) {
                 draft.waiting.clear();
@@ -354,7 +359,7 @@ impl Lists {
         if let Some(mut sorted) = draft.asked.sorted.take() {
             if sorted.on_round((&draft.parts, page), missing, draft.asked.limit) {
                 let asked = PageRequest { sorted: Some(sorted), ..draft.asked };
-                let deadline = core.now.elapsed + core.config.question_timeout;
+                let deadline = core.now.elapsed + asked.patience;
                 return self.begin(core, hints, draft.origin, asked, deadline);
             }
             (page, missing) = sorted.finish();

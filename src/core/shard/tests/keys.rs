@@ -57,6 +57,7 @@ fn query(prefix: &str, after: &str, limit: u32) -> KeyQuery {
         after: after.to_owned(),
         limit,
         for_deletion: false,
+        patience_ms: 0,
     }
 }
 
@@ -389,5 +390,20 @@ fn a_list_for_deletion_has_a_key_until_a_quorum_has_its_delete() {
             parts(&mut cluster, (1, 1), &asked)[0].keys.len()
         });
         assert_eq!(listed, expected);
+    }
+}
+
+#[test]
+fn a_page_waits_for_silent_members_only_as_long_as_its_client_wants() {
+    for (patience_ms, is_answered) in [(100, true), (0, false)] {
+        let mut cluster = Cluster::new(Plan::default());
+        cluster.held.extend([(1, 2), (1, 3)]);
+        let message = KeyQuery { patience_ms, ..query("", "", 10) }.into_request(None);
+        let frame =
+            Frame { slot: Slot::FIRST, epoch: Epoch(1), request: 1, token: Token(0), message };
+        cluster.client(1, frame);
+        cluster.settle();
+        cluster.wait(Duration::from_millis(300));
+        assert_eq!(cluster.reply(1).is_some(), is_answered, "{patience_ms}");
     }
 }

@@ -44,13 +44,24 @@ pub struct ChangeQuery {
     /// How long to wait if there is no change yet, in milliseconds, at most
     /// [`WAIT_MS_MAX`](crate::wire::WAIT_MS_MAX).
     pub wait_ms: u32,
+    /// How long the page waits for members beyond that, in milliseconds. With 0 the node decides.
+    /// Only a node's own fronts set it, so it is never sent.
+    #[serde(skip)]
+    pub patience_ms: u32,
 }
 
 impl ChangeQuery {
     /// A query for all changes of a bucket from now on, with full pages and without a wait.
     pub fn new(bucket: Option<String>) -> Self {
-        let (prefix, limit) = (Vec::new(), CHANGES_MAX);
-        ChangeQuery { bucket, prefix, cursor: None, conflicts_only: false, limit, wait_ms: 0 }
+        ChangeQuery {
+            bucket,
+            prefix: Vec::new(),
+            cursor: None,
+            conflicts_only: false,
+            limit: CHANGES_MAX,
+            wait_ms: 0,
+            patience_ms: 0,
+        }
     }
 
     /// Selects the keys that begin with this.

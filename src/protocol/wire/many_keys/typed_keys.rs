@@ -77,6 +77,10 @@ pub struct KeyQuery {
     /// has not reached a quorum. Earlier releases ignore this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub for_deletion: bool,
+    /// How long each round of the page waits for members, in milliseconds. With 0 the node decides.
+    /// Only a node's own fronts set it, so it is never sent.
+    #[serde(skip)]
+    pub patience_ms: u32,
 }
 
 impl From<KeyQuery> for Question {

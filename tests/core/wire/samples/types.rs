@@ -199,8 +199,14 @@ pub(super) fn write_batch(owed_to: Option<MemberNumber>) -> Sample {
 /// The request for keys with their types, and its answer.
 fn typed_keys() -> [(&'static str, Sample); 2] {
     let (bucket, prefix) = (Some("cart".to_owned()), b"an".to_vec());
-    let query =
-        KeyQuery { bucket, prefix, after: "77".to_owned(), limit: 100, for_deletion: false };
+    let query = KeyQuery {
+        bucket,
+        prefix,
+        after: "77".to_owned(),
+        limit: 100,
+        for_deletion: false,
+        patience_ms: 0,
+    };
     let info = KeyInfo { bucket: "cart".to_owned(), key: b"ann".to_vec(), siblings: 2 };
     let keys = vec![TypedKey { info, types: KeyTypes::PLAIN | KeyTypes::of(DataType::Set) }];
     let page = TypedKeyPage { keys, next: "99".to_owned(), missing: vec!["blue".to_owned()] };

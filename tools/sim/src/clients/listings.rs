@@ -139,6 +139,7 @@ impl Lister {
             after: if mix.is_whole { String::new() } else { first.first_token().0.to_string() },
             limit: if mix.is_whole { 100 } else { self.rng.pick(&[1, 2, 100]) },
             for_deletion: false,
+            patience_ms: 0,
         };
         let is_export = self.rng.chance(mix.exports);
         // Byte order needs an index with files.
