@@ -13,7 +13,7 @@
 //! ```
 //!
 //! A program that only talks to a cluster should depend on `ringdove-client` instead. That crate is the
-//! module [`client`], and builds without the database.
+//! module [`client`], and builds without the database. A node needs Linux; [`client`] names its own platforms.
 //!
 //! # A node in your program, and a client
 //!

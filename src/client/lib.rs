@@ -9,6 +9,9 @@
 //! A cluster with a secret needs [`Credentials::token`], which needs `features = ["tls"]` and a C compiler.
 //! The client brings its own reactor, so its futures can be awaited on any executor, tokio's too.
 //!
+//! The crate is tested on Linux only. It has fallbacks for other Unix systems, such as macOS, and
+//! does not build for Windows or WebAssembly. Use the HTTP API there.
+//!
 //! ```no_run
 //! use ringdove_client::{Client, ClientOptions, Key, Level};
 //! use ringdove_client::rt;
@@ -30,6 +33,28 @@
 //! A [`Client`] is cheap to clone, and its clones share the connections. A request is sent when it
 //! is awaited. Up to 256 requests are in flight on each connection, and their replies come in any
 //! order.
+//!
+//! A program usually keeps its client in a struct, and has its keys and values as borrowed text:
+//!
+//! ```no_run
+//! use ringdove_client::{Client, ClientOptions, Key, RequestError};
+//!
+//! struct Notes {
+//!     // A plain `Client` has the older error type. `.into()` converts to that.
+//!     client: Client<RequestError>,
+//! }
+//!
+//! impl Notes {
+//!     async fn open(endpoint: &str) -> Result<Self, RequestError> {
+//!         Ok(Notes { client: Client::open(&[endpoint], ClientOptions::default(), None).await? })
+//!     }
+//!
+//!     async fn save(&self, title: &str, text: &str) -> Result<(), Box<dyn std::error::Error>> {
+//!         self.client.put_text(&Key::text("notes", title)?, text).await?;
+//!         Ok(())
+//!     }
+//! }
+//! ```
 //!
 //! # Updates and retries
 //!
@@ -332,6 +357,13 @@ impl Client {
     }
 }
 
+/// Lets [`Client::open`] fill a field whose type is just `Client`.
+impl From<Client<RequestError>> for Client {
+    fn from(client: Client<RequestError>) -> Self {
+        client.with_error_type()
+    }
+}
+
 impl Client<RequestError> {
     /// Connects to the first endpoint that accepts this client. An endpoint is `host:port`, with a
     /// host name or an address. Nodes that are already serving are preferred. One endpoint is enough,
@@ -440,9 +472,15 @@ impl<E: From<RequestError>> Client<E> {
         GetRequest { client: self, get, options: Consistency::default().options() }
     }
 
-    /// Builds a write. By default it replaces all values that its coordinator can see.
+    /// Builds a write. By default it replaces all values that its coordinator can see. The value is
+    /// owned or static; [`Client::put_text`] takes any `&str`.
     pub fn put(&self, key: &Key, value: impl Into<Bytes>) -> PutRequest<'_, E> {
         self.write(key, Some(value.into()))
+    }
+
+    /// Like [`Client::put`], for borrowed text, which it copies.
+    pub fn put_text(&self, key: &Key, value: &str) -> PutRequest<'_, E> {
+        self.put(key, value.to_owned())
     }
 
     /// Builds a delete. By default it deletes all values that its coordinator can see.

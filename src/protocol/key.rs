@@ -56,7 +56,12 @@ pub enum KeyError {
 pub struct Key(Bytes);
 
 impl Key {
-    /// Creates a key in a bucket, and validates both.
+    /// Like [`Key::new`], for a key that is text.
+    pub fn text(bucket: &str, key: &str) -> Result<Self, KeyError> {
+        Key::new(bucket, key.as_bytes())
+    }
+
+    /// Creates a key in a bucket, and validates both. [`Key::text`] takes a `&str`.
     pub fn new(bucket: &str, key: &[u8]) -> Result<Self, KeyError> {
         check(bucket.as_bytes(), key)?;
         Ok(Key::of_parts(bucket.as_bytes(), key))

@@ -19,3 +19,12 @@ fn counter_ranges() {
     let _ = causality::Runs::insert_run;
     let _ = causality::Runs::run_count;
 }
+
+/// Calls that compile only as long as these parameters are not generic in another way.
+async fn inferred_arguments(name: String, value: impl Into<bytes::Bytes>) {
+    use ringdove::client::{Client, ClientOptions, Key, RequestError};
+
+    let Ok(key) = Key::new("bucket", name.as_ref()) else { return };
+    let Ok(client) = Client::open(&[name], ClientOptions::default(), None).await else { return };
+    let _: Result<_, RequestError> = client.put(&key, value).await;
+}
