@@ -1,11 +1,15 @@
-// The lints for all JavaScript. Paths are relative to the root of the repository.
+// The lints for all JavaScript and TypeScript. Paths are relative to the root of the repository.
 
 const js = require('@eslint/js');
 const globals = require('globals');
+const typescript = require('typescript-eslint');
 
 module.exports = [
   js.configs.recommended,
   { rules: { eqeqeq: 'error', 'prefer-const': 'error' } },
   { files: ['src/**/*.js'], languageOptions: { globals: globals.browser } },
   { files: ['{tests,tools}/**/*.{js,cjs}'], languageOptions: { sourceType: 'commonjs', globals: globals.node } },
+  { files: ['tests/**/*.mjs'], languageOptions: { globals: globals.node } },
+  ...typescript.configs.strict.map((config) => ({ ...config, files: ['**/*.ts'] })),
+  { ignores: ['**/dist/'] },
 ];

@@ -7,6 +7,7 @@ mod backups;
 mod bursts;
 mod client_buffers;
 mod client_lists;
+mod clients;
 mod contexts;
 mod continuity;
 mod coordination;

@@ -10,6 +10,7 @@ use std::process::{Child, Stdio};
 use ringdove::client::Client;
 use ringdove::rt;
 use ringdove_protocol::wire::{Answer, MemberInfo, Question, RingInfo};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::eventually;
 use crate::tools::client_options;
@@ -36,6 +37,11 @@ impl Peer {
     pub fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
+    }
+
+    /// Sends a signal to the process.
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
     /// The output of a command that succeeds.

@@ -10,8 +10,13 @@ use ringdove::rt::block_on;
 use super::tools::{TIMEOUT, installed, output_of};
 use super::{Cluster, eventually};
 
-fn python() -> Command {
-    Command::new(installed("python/bin/python3"))
+/// Python with the packages of `.ci/programs`, and with our client.
+pub fn python() -> Command {
+    let mut python = Command::new(installed("python/bin/python3"));
+    python.env("PYTHONDONTWRITEBYTECODE", "1");
+    python
+        .env("PYTHONPATH", Path::new(env!("CARGO_MANIFEST_DIR")).join("tools/clients/python/src"));
+    python
 }
 
 fn example(name: &str) -> PathBuf {
@@ -103,12 +108,17 @@ fn the_sessions_in_python_end_when_they_should() {
     assert_eq!(run("sessions.py", format!("redis://{addr}")), "logged in: ann\nlogged out: None");
 }
 
-/// Runs the cart in Python with some nodes, and returns what it prints.
-fn cart(cluster: &Cluster, nodes: &[usize], arguments: &str) -> String {
+/// The cart in Python with some nodes. A split is only between the nodes, so it must keep to its side.
+fn cart_command(cluster: &Cluster, nodes: &[usize], arguments: &str) -> Command {
     let nodes = Vec::from_iter(nodes.iter().map(|node| cluster.addrs[*node].to_string()));
     let mut python = python();
-    python.arg(example("cart.py")).arg(nodes.join(",")).args(arguments.split(' '));
-    output_of(&mut python).trim().to_owned()
+    python.arg(example("cart.py")).arg("--only").arg(nodes.join(",")).args(arguments.split(' '));
+    python
+}
+
+/// Runs the cart, and returns what it prints.
+fn cart(cluster: &Cluster, nodes: &[usize], arguments: &str) -> String {
+    output_of(&mut cart_command(cluster, nodes, arguments)).trim().to_owned()
 }
 
 #[test]
@@ -152,8 +162,7 @@ fn the_cart_in_python_takes_an_addition_without_any_replica() {
     cluster.wait_for_up(alone, 1);
     cart(&cluster, &[alone], "ann +lamp");
     // The hint now lets a read succeed, but a removal would not find the tea in it.
-    let node = cluster.addrs[alone].to_string();
-    let removal = python().arg(example("cart.py")).args([&node, "ann", "-tea"]).output().unwrap();
+    let removal = cart_command(&cluster, &[alone], "ann -tea").output().unwrap();
     assert!(!removal.status.success() && removal.stderr.starts_with(b"-tea is not"), "{removal:?}");
     cluster.links.heal();
     eventually("the hint has arrived", || {

@@ -83,8 +83,8 @@ pub fn free_addr() -> SocketAddr {
     static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     loop {
         // Below the ephemeral ports: an outgoing connection could take one of those before the node
-        // binds it, or while it restarts.
-        let port = rand::random_range(10_000..30_000);
+        // binds it, or while it restarts. And above 10080, to which `fetch` refuses to connect.
+        let port = rand::random_range(10_100..30_000);
         let addr = SocketAddr::from(([127, 0, 0, 1], port));
         // Claimed before it is probed, because a probe would get in the way of the node that has
         // the port.
