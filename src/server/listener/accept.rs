@@ -137,7 +137,7 @@ impl Listener {
         };
         let caller = rt::timeout(limit, recognise(stream, front, context)).await??;
         if matches!(caller.access, Access::Unrestricted) && !context.secrets.accepts_plaintext() {
-            return rt::timeout(limit, caller.refuse_plain()).await?;
+            return rt::timeout(limit, caller.refuse_plain(context)).await?;
         }
         // The HTTP front does this itself, for the connections that it watches.
         if caller.front != Front::Http {

@@ -61,7 +61,7 @@ enum Reason {
 
 impl Caller {
     /// Rejects the caller in its own protocol.
-    async fn reject(self, reason: Reason, words: &str) -> io::Result<()> {
+    async fn reject(self, context: &NodeContext, reason: Reason, words: &str) -> io::Result<()> {
         let (why, status) = match reason {
             Reason::Forbidden => (Refusal::Other, "403 Forbidden"),
             Reason::Busy => (Refusal::TooMany, "503 Service Unavailable"),
@@ -75,13 +75,15 @@ impl Caller {
                 write_and_close(self.stream, "-ERR max number of clients reached\r\n").await
             }
             Front::Redis => write_and_close(self.stream, &format!("-ERR {words}\r\n")).await,
-            Front::Http => write_and_close(self.stream, &http_refusal(status, words)).await,
+            Front::Http => {
+                write_and_close(self.stream, &http_refusal(context, status, words)).await
+            }
         }
     }
 
     /// Rejects the caller because it does not use TLS.
-    pub(super) async fn refuse_plain(self) -> io::Result<()> {
-        self.reject(Reason::Forbidden, NEEDS_TLS).await
+    pub(super) async fn refuse_plain(self, context: &NodeContext) -> io::Result<()> {
+        self.reject(context, Reason::Forbidden, NEEDS_TLS).await
     }
 
     /// Rejects the caller because there is no room for another client.
@@ -89,7 +91,7 @@ impl Caller {
         context.admission.count_refusal();
         let limit = context.admission.limits.clients;
         let words = format!("{limit} clients are connected; try another node");
-        self.reject(Reason::Busy, &words).await.map(|()| None)
+        self.reject(context, Reason::Busy, &words).await.map(|()| None)
     }
 
     /// Admits the caller, or tells it why not.
@@ -107,7 +109,7 @@ impl Caller {
             Front::Redis => (!context.fronts.redis).then_some(REDIS_CLOSED),
         };
         if let Some(words) = closed {
-            return self.reject(Reason::Forbidden, words).await.map(|()| None);
+            return self.reject(context, Reason::Forbidden, words).await.map(|()| None);
         }
         let Some(permit) = client_permit(context) else {
             #[cfg(feature = "http")]
@@ -159,7 +161,7 @@ impl Caller {
             #[cfg(not(feature = "http"))]
             Front::Http => {
                 let words = "this program was built without HTTP; use the ringdove command";
-                self.reject(Reason::Unsupported, words).await
+                self.reject(context, Reason::Unsupported, words).await
             }
             Front::Redis => {
                 context.startup_gate.wait(None).await;
@@ -304,10 +306,11 @@ async fn admit_client(
 }
 
 /// The HTTP response for a rejected client.
-fn http_refusal(status: &str, words: &str) -> String {
+fn http_refusal(context: &NodeContext, status: &str, words: &str) -> String {
+    let cluster = context.cluster().map_or("none".to_owned(), |id| id.to_string());
     let len = words.len() + 1;
     format!(
-        "HTTP/1.1 {status}\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {len}\r\nconnection: close\r\n\r\n{words}\n"
+        "HTTP/1.1 {status}\r\nringdove-cluster: {cluster}\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {len}\r\nconnection: close\r\n\r\n{words}\n"
     )
 }
 

@@ -209,7 +209,6 @@ impl NodeContext {
     }
 
     /// The ID of the node's cluster, once it has a ring.
-    #[cfg(feature = "http")]
     pub(in crate::server) fn cluster(&self) -> Option<ringdove_protocol::ring::ClusterId> {
         self.identity().ring.as_ref().map(|ring| ring.cluster)
     }

@@ -21,7 +21,7 @@ fn request(words: &str) -> Ask {
     Ask::Apply { basis: String::new(), set: copies(words).into() }
 }
 
-fn apply(net: &mut Net, place: usize, words: &str) -> ChangeOutcome {
+pub fn apply(net: &mut Net, place: usize, words: &str) -> ChangeOutcome {
     ask(net, place, request(words)).expect("decided")
 }
 
@@ -54,7 +54,7 @@ fn assert_copies(ring: &Ring, words: &str) {
 }
 
 /// Founders n1, n2 and so on in these zones, with the default copies.
-fn zoned(seed: u64, zones: &[&str]) -> Net {
+pub fn zoned(seed: u64, zones: &[&str]) -> Net {
     let mut net = Net::empty(seed);
     net.add_all(zones.len(), &Vec::from_iter(0..zones.len()));
     for (place, zone) in zones.iter().enumerate() {

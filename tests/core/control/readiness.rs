@@ -40,6 +40,15 @@ fn cluster(seed: u64, count: usize) -> Net {
     net
 }
 
+/// Three members in three zones, each of which has one copy.
+fn one_copy_in_each_zone(seed: u64) -> Net {
+    let mut net = super::copies::zoned(seed, &["a", "b", "c"]);
+    net.run(15.0);
+    super::copies::apply(&mut net, 0, "a=1 b=1 c=1");
+    work(&mut net, 10);
+    net
+}
+
 fn wipe_and_admit(net: &mut Net, place: usize) -> MemberNumber {
     net.wipe(place);
     net.start(place);
@@ -139,8 +148,11 @@ fn a_replacement_that_was_down_for_minutes_gets_its_partitions_back() {
 
 #[test]
 fn a_node_that_gets_its_volume_back_rejoins_and_nobody_is_told_to_start_it() {
-    for (count, has_copied) in [(3, false), (3, true), (5, false), (5, true)] {
-        let mut net = cluster(5, count);
+    let layouts = || [cluster(5, 3), cluster(5, 5), one_copy_in_each_zone(5)];
+    for (has_copied, mut net) in
+        [false, true].into_iter().flat_map(|it| layouts().map(|net| (it, net)))
+    {
+        let count = net.nodes.len();
         net.kill(2);
         let volume = net.nodes[2].disk.clone();
         wipe_and_admit(&mut net, 2);
@@ -227,7 +239,8 @@ fn follow_doctor(net: &mut Net, place: usize) {
 fn every_story_ends_and_no_node_is_ready_too_early() {
     for seed in some_of(0..200) {
         let count = 3 + seed as usize % 3;
-        let mut net = cluster(seed, count);
+        let mut net =
+            if seed % 6 == 3 { one_copy_in_each_zone(seed) } else { cluster(seed, count) };
         let mut story = Vec::new();
         for _ in 0..3 {
             // The first node keeps its disk, so that `doctor` can be asked there.

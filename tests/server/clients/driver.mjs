@@ -71,6 +71,8 @@ async function run(call) {
     case 'mirror':
       stream = bucket.mirror(copy, { ...options, prefix: key, cursor: call.cursor ?? undefined });
       return;
+    case 'first_step':
+      return bucket.mirror(copy, { prefix: key, cursor: call.cursor }).next();
     default:
       throw new Error(call.op);
   }

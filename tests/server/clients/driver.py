@@ -91,6 +91,9 @@ class Driver:
                 self.stream = bucket.watch(key, **options)
             case "mirror":
                 self.stream = bucket.mirror(self.copy, key, call.get("cursor"), **options)
+            case "first_step":
+                self.stream = bucket.mirror(self.copy, key, call["cursor"])
+                return await self.run({"op": "next"})
             case unknown:
                 raise ValueError(unknown)
 

@@ -122,6 +122,35 @@ fn odd_keys_and_values_come_back_as_they_were_written() {
 
 #[test]
 #[ignore = "needs Python and Node.js"]
+fn siblings_that_no_answer_holds_are_never_merged_in_part_and_can_be_replaced() {
+    let cluster = Cluster::start(&[1]);
+    for mut client in Driver::connected(cluster.addrs[0], &json!({})) {
+        for letter in ["a", "b"] {
+            let line = format!("PUT /v1/kv/{}/k?blind", client.name);
+            assert_eq!(
+                cluster.http(0, &line, &json!([letter.repeat(5 << 20)]).to_string()).status,
+                200
+            );
+        }
+        client.fails("Conflict", json!({"op": "append", "key": "k", "value": "c"}));
+        client.put("k", "only");
+        assert_eq!(client.ok(json!({"op": "siblings", "key": "k"})), json!([["only"]]));
+    }
+}
+
+#[test]
+#[ignore = "needs Python"]
+fn forked_processes_and_thousands_of_tasks_share_a_python_client() {
+    let cluster = Cluster::start(&[1]);
+    let mut python = crate::programs::python();
+    python
+        .arg(drivers::source("tests/server/clients/sharing.py"))
+        .arg(cluster.addrs[0].to_string());
+    assert_eq!(crate::tools::output_of(&mut python).trim(), "all well");
+}
+
+#[test]
+#[ignore = "needs Python and Node.js"]
 fn counters_and_collections_are_not_overwritten() {
     let cluster = Cluster::start(&[1]);
     let mut redis = crate::redis::Redis::to(cluster.addrs[0]);
@@ -185,6 +214,7 @@ fn both_sides_of_a_split_keep_their_available_writes() {
     let cluster = Cluster::start(&[1, 1, 1]);
     let mut alone = Driver::connected(cluster.addrs[0], &json!({"discover": false}));
     let mut free = Driver::connected(cluster.addrs[0], &json!({}));
+    cluster.set_policy("cache", |policy| policy.available = true);
     cluster.cut_off_first();
     let once = json!({"retry_for_ms": 0});
     let available = json!({"available": true});
@@ -195,10 +225,16 @@ fn both_sides_of_a_split_keep_their_available_writes() {
         }
         alone.ok(json!({"op": "append", "key": "k", "value": "a", "options": available}));
         assert_eq!(alone.ok(json!({"op": "keys", "options": available})), json!(["k"]));
+        let cached = |options| json!({"op": "add", "bucket": "cache", "key": "k", "value": [], "options": options});
+        alone.ok(cached(json!({})));
+        alone.fails("Unavailable", cached(json!({"available": false, "retry_for_ms": 0})));
         // This client finds the other side by itself.
         free.append("k", "b");
         free.put("other", "c");
 
+        alone.ok(json!({"op": "mirror"}));
+        let nothing = json!({"changed": [], "copy": {}, "cursor": null, "caught_up": false});
+        assert_eq!(alone.ok(json!({"op": "next"})), nothing, "a step comes without a quorum too");
         alone.ok(json!({"op": "mirror", "options": available}));
         let step = alone.ok(json!({"op": "next"}));
         let partial =
@@ -324,6 +360,7 @@ fn a_mirror_continues_at_its_cursor_and_through_a_reset() {
         ["n/a", "n/b", "other"].iter().for_each(|key| client.put(key, "1"));
         client.ok(json!({"op": "mirror", "key": "n/"}));
         let first = client.mirror_until(&json!({"n/a": ["1"], "n/b": ["1"]}));
+        client.fails("Refused", json!({"op": "first_step", "key": "o", "cursor": first["cursor"]}));
         client.append("n/b", "2");
         client.ok(json!({"op": "mirror", "key": "n/", "cursor": first["cursor"]}));
         let second = client.mirror_until(&json!({"n/a": ["1"], "n/b": ["1", "2"]}));
@@ -357,6 +394,13 @@ fn a_token_for_one_bucket_works_over_tls_at_all_members() {
     let ca = directory.path().join("ca.pem");
     std::fs::write(&ca, authority_pem(&Secrets::from(secret.clone()))).unwrap();
     let mut cluster = Cluster::start_in(&[1, 1, 1], directory, Some(secret_file));
+    for mut client in Driver::all(None) {
+        for (options, code) in [(json!({}), "forbidden"), (json!({"token": "x"}), "untrusted")] {
+            let connect =
+                json!({"op": "connect", "endpoints": [cluster.addrs[0]], "options": options});
+            assert_eq!(client.fails("Refused", connect)["code"], code);
+        }
+    }
     let mut all = Driver::all(Some(&ca));
     for client in &mut all {
         let token =

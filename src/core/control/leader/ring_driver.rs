@@ -317,7 +317,7 @@ pub(in crate::control) fn left_message(core: &Core, ring: &Ring) -> String {
             "this node has left cluster {cluster} in epoch {epoch}: stop it for good, or start it with \
              --restored to rejoin. If it was declared lost, rejoining may discard the writes that \
              only it has, so stop it and copy its data directory first. `ringdove import DIR \
-             --skip-existing` with the --endpoint of a member then brings the keys that the cluster \
+             --skip-existing --endpoint MEMBER` then brings the keys that the cluster \
              lacks, but no changes of keys that it has"
         )
     } else {

@@ -398,7 +398,7 @@ impl Problem {
                 "In {} too few replicas take writes for a quorum.",
                 partitions(*count)
             ))
-            .effect("Other members keep hints for writes; strict writes fail.")
+            .effect("Strict writes fail, and others need members with room for hints.")
             .remedy("Free space, or replace disks, on the read-only members."),
             Problem::Partitions { count, stall } => {
                 stalled(&partitions(*count), *count == 1, stall)

@@ -200,6 +200,15 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         self.loses_one(partition) && coming.all(|member| self.progress.misses(*member))
     }
 
+    /// Whether a replaced member runs again at the address of its successor. That cannot return
+    /// before this member has left and rejoined, so to wait for it would never end.
+    fn keeps_successor_down(&self, number: MemberNumber) -> bool {
+        let is_in_its_place = |member: &Member| {
+            self.ring.successor_of(member).is_some_and(|successor| successor.addr == member.addr)
+        };
+        (self.is_up)(number) && self.ring.member(number).is_some_and(is_in_its_place)
+    }
+
     fn loses_one(&self, partition: &Partition) -> bool {
         partition.row.iter().any(|replica| self.leaving.contains(replica))
     }
@@ -280,7 +289,11 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
             let group = self.ring.group_of(*replica);
             let (left, wanted) =
                 (self.ring.count_in(&partition.row, group) - 1, self.ring.wanted_in(group));
-            !stuck || wanted == 0 || left > wanted / 2 || self.ring.lost.contains(replica)
+            !stuck
+                || wanted == 0
+                || left > wanted / 2
+                || self.ring.lost.contains(replica)
+                || self.keeps_successor_down(*replica)
         };
         let mut smaller = going.into_iter().filter(may_go).map(|it| self.without(partition, it));
         if let Some(next) = smaller.find(|next| !next.row.is_empty() && self.can_finish(next)) {

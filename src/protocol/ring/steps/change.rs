@@ -8,7 +8,7 @@ use crate::causality::Actor;
 use crate::ring::{MAX_NAME, Member, MemberNumber, NodeId, REVOKED_MAX, Ring, is_name};
 use crate::rules::{Rule, holds};
 
-use super::goals::set_goals;
+use super::goals::{set_goals, spare_passed_over};
 use super::refusal::{Refused, refused};
 use super::setting::{self, SettingChange};
 use super::{origins, same_members, successor, undo};
@@ -137,6 +137,7 @@ pub fn apply_changes(
         let numbers = ring.members.iter().map(|member| member.number);
         numbers.filter(|it| is_passed_over(*it)).for_each(|it| undo_for(&mut next, it));
         set_goals(&mut next, may_own);
+        spare_passed_over(&mut next, is_passed_over, may_own);
         // Only a member that was down gets its replicas back, and none does after an abort.
         let is_abort = ring_changes.contains(&RingChange::Abort);
         next.placement.planned_around.retain(|it| !is_abort && !is_passed_over(*it));

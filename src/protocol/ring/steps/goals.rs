@@ -72,6 +72,37 @@ pub fn set_goals(next: &mut Ring, is_up: impl Fn(MemberNumber) -> bool) {
     next.partitions = planned.collect();
 }
 
+/// Takes the members that have no room out of new goals, where a replica can stay instead, or its
+/// successor can take it. The planner uses them like any other member if too few have room.
+pub(super) fn spare_passed_over(
+    next: &mut Ring,
+    is_passed_over: impl Fn(MemberNumber) -> bool,
+    may_own: impl Fn(MemberNumber) -> bool,
+) {
+    let ring = next.clone();
+    let keeper = |replica: &MemberNumber| {
+        let member = ring.member(*replica)?;
+        let successor = || ring.successor_of(member).filter(|it| may_own(it.number));
+        let keeper = if ring.may_hold(member) { member } else { successor()? };
+        ring.may_hold(keeper).then_some(keeper.number)
+    };
+    for partition in &mut next.partitions {
+        let Some(goal) = &mut partition.goal else { continue };
+        for at in 0..goal.len() {
+            let full = goal[at];
+            if !is_passed_over(full) || partition.row.contains(&full) {
+                continue;
+            }
+            let fits =
+                |it: &MemberNumber| !goal.contains(it) && ring.group_of(*it) == ring.group_of(full);
+            goal[at] = partition.row.iter().filter_map(keeper).find(fits).unwrap_or(full);
+        }
+        if partition.change.is_none() && same_members(goal, &partition.row) {
+            partition.goal = None;
+        }
+    }
+}
+
 /// Records the members that await replicas, and are down for the plan that is being made.
 fn note_planned_around(next: &mut Ring, is_up: impl Fn(MemberNumber) -> bool) {
     if !next.has(Feature::Replacements) {

@@ -5,13 +5,14 @@
 
 import { duration, type Answer, type Call, type Cluster, type Problem } from './cluster.js';
 import { base64, bytesOf, json, keysOf, keyText, percentEncoded, type Codec, type Key, type KeyLine } from './encoding.js';
-import { ConflictError, RefusedError, UnavailableError } from './errors.js';
+import { ConflictError, RefusedError, UnavailableError, UnknownOutcomeError } from './errors.js';
 import { follow, WAIT_MS, type FeedPage, type Progress } from './mirror.js';
 import type { BucketOptions, Options } from './options.js';
 
 const KEYS_PER_BATCH = 256;
 /** How long an available `put` tries to learn what it replaces. */
 const CONTEXT_MS = 2000;
+const OPTIONS = ['level', 'available', 'local', 'strict', 'ttlMs', 'retryForMs', 'signal', 'merge', 'codec', 'prefix', 'cursor'];
 
 /** A key as one read has found it. */
 export interface Entry<T> {
@@ -79,22 +80,14 @@ export class Bucket<T> {
   /** Writes and returns what `change` makes of the value. It runs once, and concurrent writes stay as siblings. */
   async update(key: Key, change: (value: T | undefined) => T | Promise<T>, options?: Options): Promise<T> {
     const entry = await this.read(key, options);
-    // Siblings that were omitted are not replaced, so the next update merges them.
-    const value = await change(this.#value(entry, options, false));
+    const value = await change(this.#value(entry, options));
     await this.replace(entry, value, options);
     return value;
   }
 
   /** Replaces all values that the key has now. Concurrent writes stay as siblings. */
   async put(key: Key, value: T, options?: Options): Promise<void> {
-    const body = this.#encoded(value);
-    const all = this.#with(options);
-    const context = await this.#wholeContext(key, all.available ? { ...all, retryForMs: CONTEXT_MS } : all).catch((error: unknown) => {
-      // Without a replica the value can only become a sibling of those that are there.
-      if (all.available && error instanceof UnavailableError) return undefined;
-      throw error;
-    });
-    await this.#write(key, { body, context }, all);
+    await this.#overwrite(key, this.#encoded(value), this.#with(options));
   }
 
   /** Writes a sibling, without reading or replacing anything. */
@@ -104,8 +97,7 @@ export class Bucket<T> {
 
   /** Removes all values that the key has now. Concurrent writes stay. */
   async delete(key: Key, options?: Options): Promise<void> {
-    const all = this.#with(options);
-    await this.#write(key, { context: await this.#wholeContext(key, all) }, all);
+    await this.#overwrite(key, undefined, this.#with(options));
   }
 
   /** The siblings of a key without a merge, for a later `replace`. */
@@ -141,12 +133,13 @@ export class Bucket<T> {
   }
 
   /** Keeps `copy` equal to the keys with a prefix, for as long as the result is iterated. */
-  mirror(copy: Map<string, T>, options: Options & { prefix?: Key; cursor?: string } = {}): AsyncGenerator<Progress, never> {
+  mirror(copy: Map<string, T>, options: Options & { prefix?: Key; cursor?: string | undefined } = {}): AsyncGenerator<Progress, never> {
     // The feed reports a change once a quorum read finds it. A weaker read could miss it for good.
     const all: Options = { retryForMs: Infinity, ...this.#with(options), level: 'quorum', local: false };
     const prefix = options.prefix ?? '';
     return follow(copy, options.cursor, {
       prefix,
+      subject: `${this.#name}/${base64(prefix)}:`,
       changes: async (after, waitMs) => {
         const call: Call = { method: 'GET', path: this.#path('changes'), query: { prefix, after }, waitMs };
         const page = JSON.parse((await this.#cluster.send(call, all)).text) as FeedPage;
@@ -154,9 +147,10 @@ export class Bucket<T> {
         if (page.missing.length >= 2) this.#cluster.moveOn();
         return page;
       },
-      list: () => this.#pages(prefix, all),
+      // Keys without a quorum must not hold up the others.
+      list: () => this.#pages(prefix, { ...all, available: true }),
       read: async (keys) => {
-        const entries = await this.#readMany(keys, all, all.available === true);
+        const entries = await this.#readMany(keys, all, true);
         return entries.map((entry) => ({ ...entry, value: this.#value(entry, options) }));
       },
       encode: (value) => this.#codec.encode(value),
@@ -164,8 +158,12 @@ export class Bucket<T> {
   }
 
   #with(options: Options = {}): Options {
+    if (typeof options !== 'object') throw new TypeError('the options must be an object');
     const given = Object.entries(options).filter(([, value]) => value !== undefined);
-    return { ...this.#options, ...Object.fromEntries(given) };
+    const all = { ...this.#options, ...Object.fromEntries(given) };
+    const unknown = Object.keys(all).filter((name) => !OPTIONS.includes(name));
+    if (unknown.length > 0) throw new TypeError(`unknown options: ${unknown.join(', ')}`);
+    return all;
   }
 
   #path(front: string, key?: Key): string {
@@ -188,19 +186,24 @@ export class Bucket<T> {
   }
 
   #entry(key: Key, read: Read): Entry<T> {
-    const siblings = read.values.map((value) => this.#codec.decode(bytesOf(value.value, value.value_base64)));
+    let siblings: T[];
+    try {
+      siblings = read.values.map((value) => this.#codec.decode(bytesOf(value.value, value.value_base64)));
+    } catch (cause) {
+      throw new TypeError(`the codec cannot decode ${this.#name}/${keyText(key)}: ${String(cause)}`, { cause });
+    }
     const omitted = read.omitted ?? 0;
     const partial = (read.source ?? 'owners') !== 'owners' || omitted > 0;
     return { key: keyText(key), siblings, short: read.short ?? false, partial, omitted, context: read.context };
   }
 
   /** The one value that the siblings of a key stand for. */
-  #value(entry: Entry<T>, options?: Options, needsAll = true): T | undefined {
+  #value(entry: Entry<T>, options?: Options): T | undefined {
     const count = entry.siblings.length + entry.omitted;
     if (count <= 1) return entry.siblings[0];
     const { merge } = this.#options;
-    if (merge && !(needsAll && entry.omitted > 0)) return present(merge(entry.siblings), '`merge`');
-    const remedy = merge ? 'too many to read at once; `update` merges them' : 'give the bucket a `merge`';
+    if (merge && entry.omitted === 0) return present(merge(entry.siblings), '`merge`');
+    const remedy = entry.omitted > 0 ? `${entry.omitted} of them do not fit into an answer` : 'give the bucket a `merge`';
     const message = `${this.#name}/${entry.key} has ${count} concurrent values: ${remedy}`;
     throw new ConflictError(message, entry.key, entry.siblings, (value: T) => this.replace(entry, value, options));
   }
@@ -241,11 +244,26 @@ export class Bucket<T> {
     } while (after !== '');
   }
 
-  async #wholeContext(key: Key, options: Options): Promise<string> {
-    const read = JSON.parse((await this.#cluster.send(this.#reading(key, options), options)).text) as Read;
-    if (!read.omitted) return read.context;
-    const message = `${this.#name}/${keyText(key)} has more siblings than one read returns; merge them with \`update\``;
-    throw new RefusedError(message, 'too_many_siblings');
+  async #overwrite(key: Key, body: Uint8Array | undefined, options: Options): Promise<void> {
+    const mayAdd = body !== undefined && options.available;
+    let read: Read;
+    try {
+      const answer = await this.#cluster.send(this.#reading(key, options), mayAdd ? { ...options, retryForMs: CONTEXT_MS } : options);
+      read = JSON.parse(answer.text) as Read;
+    } catch (error) {
+      // Without a replica the value can only become a sibling of those that are there.
+      if (mayAdd && error instanceof UnavailableError) return this.#write(key, { body }, options);
+      throw error;
+    }
+    if (!read.omitted) return this.#write(key, { body, context: read.context }, options);
+    // A context covers only the siblings that fit into its answer, so they are removed in rounds.
+    try {
+      await this.#write(key, { context: read.context }, options);
+      await this.#overwrite(key, body, options);
+    } catch (error) {
+      if (!(error instanceof UnavailableError || error instanceof UnknownOutcomeError)) throw error;
+      throw new UnknownOutcomeError(`some siblings may have been removed: ${error.message}`, error.code, () => this.#overwrite(key, body, options));
+    }
   }
 
   #encoded(value: T): Uint8Array {
@@ -270,6 +288,8 @@ export class Bucket<T> {
 function queryOf(level: 'r' | 'w', options: Options): Record<string, Key> {
   const query: Record<string, Key> = {};
   if (options.level !== undefined) query[level] = String(options.level);
+  // Only a request that names its level goes without the options of the bucket's policy.
+  else if ([options.available, options.local, level === 'w' ? options.strict : undefined].includes(false)) query[level] = 'quorum';
   if (options.available) query.available = 'true';
   if (options.local) query.local = 'true';
   if (options.strict && level === 'w') query.strict = 'true';

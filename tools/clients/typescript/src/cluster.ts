@@ -15,7 +15,8 @@ const DISCOVERY_MS = 2000;
 /** `fetch` does not report how an upload proceeds, so it gets the time that it needs at this rate. */
 const UPLOAD_BYTES_PER_MS = 250;
 /** The codes by which Node.js tells that no connection was made. */
-const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$|CERT|^UNABLE_TO_/;
+const NOT_SENT = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$/;
+const UNTRUSTED = /CERT|^UNABLE_TO_/;
 const MEMBERS: Call = { method: 'GET', path: '/v1/members' };
 
 /** A request that any node can serve. */
@@ -158,13 +159,25 @@ export class Cluster {
     } catch (error) {
       signal?.throwIfAborted();
       const cause = ((error as Error).cause ?? error) as { code?: unknown; message?: string };
-      const kind = NOT_SENT.test(String(cause.code)) ? 'unavailable' : 'unknown';
+      const isUntrusted = UNTRUSTED.test(String(cause.code));
+      // Later on, such a node belongs to another cluster, and the next one is tried.
+      if (isUntrusted && !this.#headers[CLUSTER]) {
+        return { kind: 'refused', message: `${cause.message}; trust the output of \`ringdove secret certificate\``, code: 'untrusted' };
+      }
+      const kind = isUntrusted || NOT_SENT.test(String(cause.code)) ? 'unavailable' : 'unknown';
       return { kind, message: cause.message || String(cause.code), code: 'unreachable' };
     } finally {
       clearTimeout(timer);
       signal?.removeEventListener('abort', abort);
     }
-    return judge(answer, call) ?? answer;
+    if (answer.status >= 400 && answer.headers.has(CLUSTER) && answer.headers.get('content-type')?.startsWith('text/')) {
+      // The node has refused the whole connection.
+      const kind = answer.status === 403 && !this.#headers[CLUSTER] ? 'refused' : 'unavailable';
+      return { kind, message: answer.text.trim(), code: answer.status === 403 ? 'forbidden' : 'overloaded' };
+    }
+    const failure = judge(answer, call);
+    const isForeign = answer.headers.get(CLUSTER) !== (this.#headers[CLUSTER] ?? answer.headers.get(CLUSTER));
+    return failure?.kind === 'refused' && isForeign ? { ...failure, kind: 'unavailable', code: 'wrong_cluster' } : (failure ?? answer);
   }
 
   /** Asks a node that has just answered for the members, if that is due. */

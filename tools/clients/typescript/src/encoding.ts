@@ -12,21 +12,18 @@ export interface Codec<T> {
 const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** Refuses what `JSON.stringify` would silently store as `{}` or `null`. */
+/** Refuses what `JSON.stringify` would silently store as `{}` or `null`, or leave out. */
 function lossless(_name: string, value: unknown): unknown {
-  if (value instanceof Map || value instanceof Set || (typeof value === 'number' && !Number.isFinite(value))) {
-    throw new TypeError(`JSON cannot hold ${String(value)}; convert it, or give the bucket a codec`);
+  const kind = typeof value === 'number' && !Number.isFinite(value) ? String(value) : Object.prototype.toString.call(value).slice(8, -1);
+  if (!['Object', 'Array', 'String', 'Number', 'Boolean', 'Null', 'Undefined'].includes(kind)) {
+    throw new TypeError(`JSON cannot hold ${kind}; convert it, or give the bucket a codec`);
   }
   return value;
 }
 
 /** Values as JSON. */
 export const json: Codec<unknown> = {
-  encode(value) {
-    const text: string | undefined = JSON.stringify(value, lossless);
-    if (text === undefined) throw new TypeError(`JSON cannot hold a ${typeof value}`);
-    return encoder.encode(text);
-  },
+  encode: (value) => encoder.encode(JSON.stringify(value, lossless)),
   decode: (data) => JSON.parse(decoder.decode(data)) as unknown,
 };
 

@@ -22,13 +22,13 @@ export class UnavailableError extends RingdoveError {
 export class UnknownOutcomeError extends RingdoveError {
   override readonly name = 'UnknownOutcomeError';
 
-  /** @param retry Sends the same write again, so that it takes effect once. */
+  /** @param retry Sends the same write again, under the same operation ID. */
   constructor(message: string, code: string, readonly retry: () => Promise<void>) {
     super(message, code);
   }
 }
 
-/** A key has concurrent values, and the bucket has no `merge`. */
+/** A key has concurrent values, and the bucket has no `merge`, or they do not fit into one answer. */
 export class ConflictError<T = unknown> extends RingdoveError {
   override readonly name = 'ConflictError';
 

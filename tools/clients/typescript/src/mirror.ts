@@ -4,6 +4,7 @@
 // from the copy only because a read has found no value, and never because a list lacks it.
 
 import { keyBytes, keysOf, type Key, type KeyLine } from './encoding.js';
+import { RefusedError } from './errors.js';
 
 /** How long a node holds a request while nothing changes. A frozen node is noticed only after that. */
 export const WAIT_MS = 10_000;
@@ -32,6 +33,8 @@ export interface FeedPage {
 /** What a mirror needs of its bucket. */
 interface Source<T> {
   prefix: Key;
+  /** Names the bucket and the prefix, at the start of each cursor. */
+  subject: string;
   changes(after: string, waitMs: number): Promise<FeedPage>;
   list(): AsyncIterable<{ keys: KeyLine[]; complete: boolean }>;
   /** Leaves out the keys that cannot be read just now. */
@@ -43,7 +46,9 @@ export async function* follow<T>(copy: Map<string, T>, cursor: string | undefine
   const prefix = keyBytes(source.prefix);
   // The keys that have changed, and that no read at its full level has seen since.
   const behind = new Set<string>();
-  let position = cursor ?? '';
+  // The feed would accept a cursor for other keys, and the copy would never get the existing ones.
+  if (cursor && !cursor.startsWith(source.subject)) throw new RefusedError('the cursor is not from a mirror of this bucket and prefix', 'invalid');
+  let position = cursor?.slice(source.subject.length) ?? '';
   let mustList = position === '';
   let nextCatchUp = 0;
   let waitMs = 0;
@@ -76,7 +81,7 @@ export async function* follow<T>(copy: Map<string, T>, cursor: string | undefine
     }
     position = page.next;
     const isWhole = !mustList && behind.size === 0;
-    if (isWhole) cursor = position;
+    if (isWhole) cursor = source.subject + position;
     waitMs = isWhole ? WAIT_MS : CATCH_UP_MS;
     // Fewer than two missing members hide no write that has met a quorum of three.
     yield { changed, cursor, caughtUp: isWhole && !page.more && page.missing.length < 2 };

@@ -569,3 +569,23 @@ fn a_member_that_leaves_with_its_predecessor_is_remembered() {
     let away: Vec<MemberNumber> = next.away.iter().map(|away| away.number).collect();
     assert_eq!((next.members.len(), away), (3, vec![new]));
 }
+
+#[test]
+fn full_members_get_no_replica_when_their_volumes_are_replaced_in_turn() {
+    for count in 4..=7 {
+        let mut ring = ring_of(count, 3);
+        let mut rng = ChaCha8Rng::seed_from_u64(count.into());
+        for number in 1..=count {
+            let old = MemberNumber(number);
+            let full = Vec::from_iter((number + 1..=count).map(MemberNumber));
+            let mut changes = vec![RingChange::Succeed { old, new: newcomer(count + number) }];
+            changes.extend(full.iter().copied().map(RingChange::PassOver));
+            ring = apply_changes(&ring, &changes, |it| it != old).unwrap();
+            let gains =
+                |member: &&MemberNumber| ring.partitions.iter().any(|it| it.awaits(**member));
+            assert_eq!(full.iter().find(gains), None, "{number} of {count}");
+            drive(&mut ring, &[old], &mut rng);
+            assert_eq!(ring.members.len(), usize::from(count));
+        }
+    }
+}

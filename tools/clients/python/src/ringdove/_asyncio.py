@@ -1,7 +1,8 @@
 """The asyncio client. It has the methods of the blocking one, and tasks may share it."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterable, MutableMapping
+import os
+from collections.abc import AsyncGenerator, Callable, Iterable, MutableMapping
 from typing import Any, Generic, Self, Unpack
 
 import httpx2
@@ -10,6 +11,9 @@ from ._cluster import Cluster, Steps
 from ._operations import Operations
 from ._streams import Listing, Mirror, Stream, Watch
 from ._values import JSON, Codec, ConnectOptions, Entry, Key, Options, Progress, T
+
+# Further requests wait before their timeouts begin.
+REQUESTS_IN_FLIGHT = 32
 
 
 async def connect_async(endpoints: str | Iterable[str], **options: Unpack[ConnectOptions]) -> "AsyncClient":
@@ -28,7 +32,14 @@ class AsyncClient:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._http = httpx2.AsyncClient(**cluster.http_options())
+        self._open()
+
+    def _open(self) -> None:
+        self._process = os.getpid()
+        # A request takes the HTTP library longer with each connection in its pool, so idle ones have their own.
+        self._http = httpx2.AsyncClient(**self._cluster.http_options())
+        self._waiting = httpx2.AsyncClient(**self._cluster.http_options())
+        self._in_flight = asyncio.Semaphore(REQUESTS_IN_FLIGHT)
 
     def bucket(
         self, name: str, *, merge: Callable[[list[T]], T] | None = None, codec: Codec[T] = JSON, **options: Unpack[Options]
@@ -39,6 +50,7 @@ class AsyncClient:
     async def close(self) -> None:
         """Closes the connections."""
         await self._http.aclose()
+        await self._waiting.aclose()
 
     async def __aenter__(self) -> Self:
         return self
@@ -47,6 +59,9 @@ class AsyncClient:
         await self.close()
 
     async def _run(self, steps: Steps[T]) -> T:
+        if self._process != os.getpid():
+            # After a fork, several processes would read each other's answers from the same connections.
+            self._open()
         answer: Any = None
         while True:
             try:
@@ -58,11 +73,15 @@ class AsyncClient:
                 await asyncio.sleep(step)
                 continue
             try:
-                answer = await self._http.send(step)
+                if "wait" in step.url.params:
+                    answer = await self._waiting.send(step)
+                else:
+                    async with self._in_flight:
+                        answer = await self._http.send(step)
             except httpx2.RequestError as error:
                 answer = error
 
-    async def _iterate(self, stream: Stream[T]) -> AsyncIterator[T]:
+    async def _iterate(self, stream: Stream[T]) -> AsyncGenerator[T, None]:
         while (items := await self._run(stream.step())) is not None:
             for item in items:
                 yield item
@@ -107,16 +126,16 @@ class AsyncBucket(Generic[T]):
         """Replaces exactly the siblings that `read` has found."""
         await self._client._run(self._using(options).replace(entry, value))
 
-    def keys(self, prefix: Key = "", **options: Unpack[Options]) -> AsyncIterator[str]:
+    def keys(self, prefix: Key = "", **options: Unpack[Options]) -> AsyncGenerator[str, None]:
         """The keys with a prefix, in byte order. Only with `available` may the list lack some."""
         return self._client._iterate(Listing(self._using(options), prefix))
 
-    def watch(self, key: Key, **options: Unpack[Options]) -> AsyncIterator[T | None]:
+    def watch(self, key: Key, **options: Unpack[Options]) -> AsyncGenerator[T | None, None]:
         """The value of a key, and then each new one. Values in between may be skipped, but never the last."""
         return self._client._iterate(Watch(self._using(options), key))
 
     def mirror(
         self, copy: MutableMapping[str, T], prefix: Key = "", cursor: str | None = None, **options: Unpack[Options]
-    ) -> AsyncIterator[Progress]:
+    ) -> AsyncGenerator[Progress, None]:
         """Keeps `copy` equal to the keys with a prefix, for as long as the result is iterated."""
         return self._client._iterate(Mirror(self._using(options), copy, prefix, cursor))

@@ -1,7 +1,8 @@
-"""The blocking client. Threads may share it."""
+"""The blocking client. Threads may share it, and it survives a fork."""
 
+import os
 import time
-from collections.abc import Callable, Iterable, Iterator, MutableMapping
+from collections.abc import Callable, Generator, Iterable, MutableMapping
 from typing import Any, Generic, Self, Unpack
 
 import httpx2
@@ -29,6 +30,7 @@ class Client:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._http = httpx2.Client(**cluster.http_options())
+        self._process = os.getpid()
 
     def bucket(
         self, name: str, *, merge: Callable[[list[T]], T] | None = None, codec: Codec[T] = JSON, **options: Unpack[Options]
@@ -47,6 +49,10 @@ class Client:
         self.close()
 
     def _run(self, steps: Steps[T]) -> T:
+        if self._process != os.getpid():
+            # After a fork, several processes would read each other's answers from the same connections.
+            self._http = httpx2.Client(**self._cluster.http_options())
+            self._process = os.getpid()
         answer: Any = None
         while True:
             try:
@@ -62,7 +68,7 @@ class Client:
             except httpx2.RequestError as error:
                 answer = error
 
-    def _iterate(self, stream: Stream[T]) -> Iterator[T]:
+    def _iterate(self, stream: Stream[T]) -> Generator[T, None, None]:
         while (items := self._run(stream.step())) is not None:
             yield from items
 
@@ -106,16 +112,16 @@ class Bucket(Generic[T]):
         """Replaces exactly the siblings that `read` has found."""
         self._client._run(self._using(options).replace(entry, value))
 
-    def keys(self, prefix: Key = "", **options: Unpack[Options]) -> Iterator[str]:
+    def keys(self, prefix: Key = "", **options: Unpack[Options]) -> Generator[str, None, None]:
         """The keys with a prefix, in byte order. Only with `available` may the list lack some."""
         return self._client._iterate(Listing(self._using(options), prefix))
 
-    def watch(self, key: Key, **options: Unpack[Options]) -> Iterator[T | None]:
+    def watch(self, key: Key, **options: Unpack[Options]) -> Generator[T | None, None, None]:
         """The value of a key, and then each new one. Values in between may be skipped, but never the last."""
         return self._client._iterate(Watch(self._using(options), key))
 
     def mirror(
         self, copy: MutableMapping[str, T], prefix: Key = "", cursor: str | None = None, **options: Unpack[Options]
-    ) -> Iterator[Progress]:
+    ) -> Generator[Progress, None, None]:
         """Keeps `copy` equal to the keys with a prefix, for as long as the result is iterated."""
         return self._client._iterate(Mirror(self._using(options), copy, prefix, cursor))

@@ -138,6 +138,9 @@ class Cluster:
     def _judge(self, answer: httpx2.Response | httpx2.RequestError | None, call: Call) -> Error | None:
         """The failure of one attempt, if it has failed. `UnknownOutcome` means that it may have arrived."""
         if not isinstance(answer, httpx2.Response):
+            # Later on, such a node belongs to another cluster, and the next one is tried.
+            if "CERTIFICATE_VERIFY_FAILED" in str(answer) and CLUSTER not in self._headers:
+                return Refused(f"{answer}; give `ca` the output of `ringdove secret certificate`", "untrusted")
             kind = Unavailable if isinstance(answer, NOT_SENT) else UnknownOutcome
             return kind(str(answer) or type(answer).__name__, "unreachable")
         status = answer.status_code
@@ -145,11 +148,17 @@ class Cluster:
             # A proxy may have passed the request on, and an earlier release may have served it.
             kind = Unavailable if 400 <= status < 500 else UnknownOutcome
             return kind(f"status {status}, but not from a node of Ringdove 0.1.4 or later", "unreachable")
+        if status >= 400 and answer.headers["content-type"].startswith("text/"):
+            # The node has refused the whole connection.
+            is_final = status == 403 and CLUSTER not in self._headers
+            return (Refused if is_final else Unavailable)(answer.text.strip(), "forbidden" if status == 403 else "overloaded")
         error: Mapping[str, Any] = answer.json()["error"] if status >= 400 else {}
         if status < 400 or error["code"] == "not_found" and call.method == "GET":
             objection = "it is in no cluster yet" if answer.headers[CLUSTER] == "none" else call.objection(answer)
             return Unavailable(objection, "level_not_met") if objection else None
         message = f"{error['message']}; {error['hint']}"
+        if answer.headers[CLUSTER] != self._headers.get(CLUSTER, answer.headers[CLUSTER]):
+            return Unavailable(message, "wrong_cluster")
         if error["partly_written"]:
             return UnknownOutcome(message, error["code"])
         # Another node may have room on its disk, or an intact copy.

@@ -13,7 +13,7 @@ class Error(Exception):
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Process pools pickle errors, and the callbacks of the subclasses hold connections.
-        return type(self), (str(self), self.code)
+        return type(self), (str(self), self.code), {name: it for name, it in vars(self).items() if name[0] != "_"}
 
 
 class Refused(Error):
@@ -34,12 +34,12 @@ class UnknownOutcome(Error):
     _repeat: Callable[[], Any] = _detached
 
     def retry(self) -> Any:
-        """Sends the same write again, so that it takes effect once. With asyncio, await the result."""
+        """Sends the same write again, under the same operation ID. With asyncio, await the result."""
         return self._repeat()
 
 
 class Conflict(Error):
-    """A key has concurrent values, and the bucket has no `merge`."""
+    """A key has concurrent values, and the bucket has no `merge`, or they do not fit into one answer."""
 
     key: str
     siblings: list[Any]

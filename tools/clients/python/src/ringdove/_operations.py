@@ -64,10 +64,11 @@ class Operations(Generic[T]):
     def send(self, call: Call, may_be_written: bool = False) -> Steps[httpx2.Response]:
         return self.cluster.send(call, self.options.get("retry_for", self.cluster.retry_for), may_be_written)
 
-    def path(self, front: str, key: Key | None = None) -> str:
-        bucket = f"/v1/{front}/{quote(self.bucket, safe='')}"
-        if key is None:
-            return bucket
+    def path(self, front: str) -> str:
+        return f"/v1/{front}/{quote(self.bucket, safe='')}"
+
+    def key_path(self, key: Key) -> str:
+        bucket = self.path("kv")
         name = quote(key_bytes(key), safe="")
         if not name:
             raise Refused("the key is empty", "invalid")
@@ -79,6 +80,9 @@ class Operations(Generic[T]):
         query: dict[str, str | bytes] = {name: "true" for name in names if self.options.get(name)}
         if "level" in self.options:
             query[level] = str(self.options["level"])
+        elif any(self.options.get(name) is False for name in names):
+            # Only a request that names its level goes without the options of the bucket's policy.
+            query[level] = "quorum"
         return query
 
     def reading(self, key: Key) -> Call:
@@ -88,22 +92,25 @@ class Operations(Generic[T]):
             is_wanted = self.options.get("available") or "ringdove-short" in response.headers
             return "the replicas of the key are down or catching up" if is_unsure and not is_wanted else None
 
-        return Call("GET", self.path("kv", key), self.query("r"), objection=objection)
+        return Call("GET", self.key_path(key), self.query("r"), objection=objection)
 
     def entry(self, key: Key, read: dict[str, Any]) -> Entry[T]:
-        siblings = [self.codec.decode(bytes_in(value, "value")) for value in read["values"]]
+        try:
+            siblings = [self.codec.decode(bytes_in(value, "value")) for value in read["values"]]
+        except ValueError as error:
+            raise ValueError(f"the codec cannot decode {self.bucket}/{key_text(key)}: {error}") from error
         omitted = read.get("omitted", 0)
         partial = read.get("source", "owners") != "owners" or omitted > 0
         return Entry(key_text(key), siblings, read.get("short", False), partial, read["context"], omitted)
 
-    def value(self, entry: Entry[T], needs_all: bool = True) -> T | None:
+    def value(self, entry: Entry[T]) -> T | None:
         """The one value that the siblings of a key stand for."""
         count = len(entry.siblings) + entry._omitted
         if count <= 1:
             return entry.siblings[0] if entry.siblings else None
-        if self.merge and not (needs_all and entry._omitted):
+        if self.merge and not entry._omitted:
             return _present(self.merge(entry.siblings), "merge")
-        remedy = "too many to read at once; `update` merges them" if self.merge else "give the bucket a `merge`"
+        remedy = f"{entry._omitted} of them do not fit into an answer" if entry._omitted else "give the bucket a `merge`"
         conflict = Conflict(f"{self.bucket}/{entry.key} has {count} concurrent values: {remedy}", "conflict")
         conflict.key = entry.key
         conflict.siblings = entry.siblings
@@ -143,8 +150,7 @@ class Operations(Generic[T]):
 
     def update(self, key: Key, change: Callable[[T | None], T]) -> Steps[T]:
         entry = yield from self.read(key)
-        # Siblings that were omitted are not replaced, so the next update merges them.
-        value = _present(change(self.value(entry, needs_all=False)), "the function of `update`")
+        value = _present(change(self.value(entry)), "the function of `update`")
         yield from self.replace(entry, value)
         return value
 
@@ -155,25 +161,31 @@ class Operations(Generic[T]):
         yield from self._write(key, self._encoded(value), None)
 
     def put(self, key: Key, value: T) -> Steps[None]:
-        body = self._encoded(value)
-        if not self.options.get("available"):
-            return (yield from self._write(key, body, (yield from self._whole_context(key))))
-        try:
-            context = yield from self.using({"retry_for": CONTEXT_SECONDS})._whole_context(key)
-        except Unavailable:
-            # Without a replica the value can only become a sibling of those that are there.
-            context = None
-        yield from self._write(key, body, context)
+        return self._overwrite(key, self._encoded(value))
 
     def delete(self, key: Key) -> Steps[None]:
-        yield from self._write(key, None, (yield from self._whole_context(key)))
+        return self._overwrite(key, None)
 
-    def _whole_context(self, key: Key) -> Steps[str | None]:
-        read = (yield from self.send(self.reading(key))).json()
-        if read.get("omitted"):
-            message = f"{self.bucket}/{key_text(key)} has more siblings than one read returns; merge them with `update`"
-            raise Refused(message, "too_many_siblings")
-        return str(read["context"])
+    def _overwrite(self, key: Key, body: bytes | None) -> Steps[None]:
+        may_add = body is not None and self.options.get("available")
+        reader = self.using({"retry_for": CONTEXT_SECONDS}) if may_add else self
+        try:
+            read = (yield from reader.send(self.reading(key))).json()
+        except Unavailable:
+            if not may_add:
+                raise
+            # Without a replica the value can only become a sibling of those that are there.
+            return (yield from self._write(key, body, None))
+        if not read.get("omitted"):
+            return (yield from self._write(key, body, read["context"]))
+        # A context covers only the siblings that fit into its answer, so they are removed in rounds.
+        try:
+            yield from self._write(key, None, read["context"])
+            yield from self._overwrite(key, body)
+        except (Unavailable, UnknownOutcome) as error:
+            unknown = UnknownOutcome(f"some siblings may have been removed: {error}", error.code)
+            unknown._repeat = lambda: self.run(self._overwrite(key, body))
+            raise unknown from error
 
     def _encoded(self, value: T) -> bytes:
         return BYTES.encode(self.codec.encode(_present(value, "the value of a write")))
@@ -183,7 +195,7 @@ class Operations(Generic[T]):
         if context == "":
             raise Refused(f"{self.bucket}/{key_text(key)} is a counter; use a Redis library", "wrong_type")
         headers = {"idempotency-key": secrets.token_hex(16), "ringdove-writer": self.cluster.writer}
-        call = Call("DELETE" if body is None else "PUT", self.path("kv", key), self.query("w"), headers, body)
+        call = Call("DELETE" if body is None else "PUT", self.key_path(key), self.query("w"), headers, body)
         if context is None:
             call.query["blind"] = "true"
         else:

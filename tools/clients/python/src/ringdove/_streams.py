@@ -8,6 +8,7 @@ from typing import Any, Generic, Protocol
 import httpx2
 
 from ._cluster import Call, Steps
+from ._errors import Refused
 from ._operations import Operations, bytes_in, key_bytes, key_text
 from ._values import Key, Progress, T
 
@@ -85,7 +86,11 @@ class Mirror(Generic[T]):
         self._bucket = _patient(bucket).using({"level": "quorum", "local": False})
         self._copy = copy
         self._prefix = key_bytes(prefix)
-        self._position = cursor
+        # The feed would accept a cursor for other keys, and the copy would never get the existing ones.
+        self._subject = f"{bucket.bucket}/{self._prefix.hex()}/"
+        if cursor is not None and not cursor.startswith(self._subject):
+            raise Refused("the cursor is not from a mirror of this bucket and prefix", "invalid")
+        self._position = (cursor or "").removeprefix(self._subject)
         self._last = Progress([], cursor, False)
         self._must_list = cursor is None
         # The keys that have changed, and that no read at its full level has seen since.
@@ -94,7 +99,7 @@ class Mirror(Generic[T]):
         self._wait = 0.0
 
     def step(self) -> Steps[list[Progress] | None]:
-        query: dict[str, str | bytes] = {"prefix": self._prefix, "after": self._position or ""}
+        query: dict[str, str | bytes] = {"prefix": self._prefix, "after": self._position}
         page = (yield from self._bucket.send(Call("GET", self._bucket.path("changes"), query, wait=self._wait))).json()
         if len(page["missing"]) >= 2:
             # The node may be cut off from those that take the writes.
@@ -112,13 +117,14 @@ class Mirror(Generic[T]):
         self._wait = WAIT_SECONDS if is_whole else CATCH_UP_SECONDS
         # Fewer than two missing members hide no write that has met a quorum of three.
         caught_up = is_whole and not page["more"] and len(page["missing"]) < 2
-        self._last = Progress(changed, self._position if is_whole else self._last.cursor, caught_up)
+        self._last = Progress(changed, self._subject + self._position if is_whole else self._last.cursor, caught_up)
         return [self._last]
 
     def _list(self) -> Steps[set[str]]:
         """All keys that the cluster or the copy has."""
         keys = {key for key in self._copy if key_bytes(key).startswith(self._prefix)}
-        listing = Listing(self._bucket, self._prefix)
+        # Keys without a quorum must not hold up the others.
+        listing = Listing(self._bucket.using({"available": True}), self._prefix)
         while (page := (yield from listing.step())) is not None:
             keys.update(page)
         self._must_list = not listing.is_complete
@@ -127,7 +133,7 @@ class Mirror(Generic[T]):
     def _fetch(self, keys: list[str]) -> Steps[list[str]]:
         """Brings these keys of the copy up to date, and returns those that were not."""
         self._behind.update(keys)
-        entries = yield from self._bucket.read_many(keys, skips_unavailable=self._bucket.options.get("available", False))
+        entries = yield from self._bucket.read_many(keys, skips_unavailable=True)
         # A conflict must be raised before the copy changes, or the program would not be told of those changes.
         values = [self._bucket.value(entry) for entry in entries]
         changed = []
