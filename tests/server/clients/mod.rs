@@ -294,23 +294,24 @@ fn another_cluster_at_the_same_address_is_neither_read_nor_written() {
     all.iter_mut().for_each(|client| assert_eq!(client.get("k"), json!(["a"])));
 }
 
+/// Copies bytes in a thread, for as long as `goes_on` accepts them.
+fn pass(mut from: TcpStream, mut to: TcpStream, goes_on: impl Fn(&[u8]) -> bool + Send + 'static) {
+    std::thread::spawn(move || {
+        let mut buffer = [0; 4096];
+        while let Ok(len @ 1..) = from.read(&mut buffer)
+            && goes_on(&buffer[..len])
+            && to.write_all(&buffer[..len]).is_ok()
+        {}
+        let _ = to.shutdown(Shutdown::Both);
+    });
+}
+
 /// A proxy for a node. When the flag is set, it clears it, and closes the connection in place of
 /// passing on the answer to the next PUT.
 fn proxy(node: SocketAddr, loses_answer: &Arc<AtomicBool>) -> SocketAddr {
     let listener = TcpListener::bind(free_addr()).unwrap();
     let addr = listener.local_addr().unwrap();
     let loses_answer = Arc::clone(loses_answer);
-    let pass =
-        |mut from: TcpStream, mut to: TcpStream, goes_on: Box<dyn Fn(&[u8]) -> bool + Send>| {
-            std::thread::spawn(move || {
-                let mut buffer = [0; 4096];
-                while let Ok(len @ 1..) = from.read(&mut buffer)
-                    && goes_on(&buffer[..len])
-                    && to.write_all(&buffer[..len]).is_ok()
-                {}
-                let _ = to.shutdown(Shutdown::Both);
-            });
-        };
     std::thread::spawn(move || {
         for client in listener.incoming().take(100).flatten() {
             let node = TcpStream::connect(node).unwrap();
@@ -323,8 +324,8 @@ fn proxy(node: SocketAddr, loses_answer: &Arc<AtomicBool>) -> SocketAddr {
                 }
                 true
             };
-            pass(client.try_clone().unwrap(), node.try_clone().unwrap(), Box::new(requests));
-            pass(node, client, Box::new(move |_| !is_lost.load(Ordering::SeqCst)));
+            pass(client.try_clone().unwrap(), node.try_clone().unwrap(), requests);
+            pass(node, client, move |_| !is_lost.load(Ordering::SeqCst));
         }
     });
     addr

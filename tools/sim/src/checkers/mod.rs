@@ -44,7 +44,6 @@ pub(crate) mod listings;
 mod lost;
 mod overwrites;
 mod phantom;
-pub(crate) mod promise;
 mod regular;
 mod residue;
 mod resurrection;

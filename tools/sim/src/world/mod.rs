@@ -23,6 +23,7 @@ mod listings;
 mod node_faults;
 pub(crate) mod phases;
 mod processes;
+mod promise;
 mod replacements;
 mod rings;
 mod slowness;

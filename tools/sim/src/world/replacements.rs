@@ -4,7 +4,7 @@
 //! No write is excused unless most nodes are wiped at once, so the checker `lost` demands every
 //! acknowledged one. Two checkers belong to these histories:
 //!
-//! - `promise`: whenever all nodes are ready, any one may be stopped or wiped (`checkers::promise`).
+//! - `promise`: whenever all nodes are ready, any one may be stopped or wiped (`world::promise`).
 //! - `ready`: all nodes become ready and get their shares and zones. That may take one `apply
 //!   rebalance`, but only after manual joins or an abort.
 
@@ -19,7 +19,8 @@ use ringdove_protocol::ring::preview::shares_zone;
 use ringdove_protocol::ring::steps::{RingChange, apply_changes};
 use ringdove_protocol::ring::{MemberNumber, Ring};
 
-use crate::checkers::{SilentRestore, promise};
+use super::promise;
+use crate::checkers::SilentRestore;
 use crate::world::World;
 
 /// How long a story may take to end, over the worst network of a mix.
