@@ -149,15 +149,16 @@ fn a_replacement_that_was_down_for_minutes_gets_its_partitions_back() {
 #[test]
 fn a_node_that_gets_its_volume_back_rejoins_and_nobody_is_told_to_start_it() {
     let layouts = || [cluster(5, 3), cluster(5, 5), one_copy_in_each_zone(5)];
-    for (has_copied, mut net) in
-        [false, true].into_iter().flat_map(|it| layouts().map(|net| (it, net)))
+    // The successor has copied nothing, is about to settle, or has all its replicas.
+    for (steps, mut net) in [0, 1, 2, 60].into_iter().flat_map(|it| layouts().map(|net| (it, net)))
     {
         let count = net.nodes.len();
         net.kill(2);
         let volume = net.nodes[2].disk.clone();
         wipe_and_admit(&mut net, 2);
-        if has_copied {
-            work(&mut net, 30);
+        for _ in 0..steps {
+            shards_report(&mut net);
+            net.run(0.5);
         }
         net.kill(2);
         net.nodes[2].disk = volume;
@@ -165,8 +166,8 @@ fn a_node_that_gets_its_volume_back_rejoins_and_nobody_is_told_to_start_it() {
         net.run(5.0);
         for _ in 0..120 {
             let advice = Vec::from_iter(net.machine(0).doctor().into_iter().map(|it| it.next));
-            assert!(!advice.concat().contains("Start n3"), "{count} {has_copied}: {advice:?}");
-            assert!(unready(&net, 2).is_some() || is_safe(&net), "{count} {has_copied}");
+            assert!(!advice.concat().contains("Start n3"), "{count} {steps}: {advice:?}");
+            assert!(unready(&net, 2).is_some() || is_safe(&net), "{count} {steps}");
             work(&mut net, 1);
         }
         assert_eq!(are_ready(&net), vec![true; count], "{:?}", net.machine(0).doctor());

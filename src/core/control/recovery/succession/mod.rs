@@ -31,7 +31,7 @@ mod operator;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ringdove_protocol::ring::{Epoch, Member, NodeId, Ring, View};
+use ringdove_protocol::ring::{Change, Epoch, Member, NodeId, Partition, Ring, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::control::{Ballot, ControlMessage, RingId, Vote};
 use ringdove_protocol::wire::datagram::{FounderInfo, FoundingStage, Hello, MAX_IDS, NodeHistory};
@@ -203,7 +203,7 @@ impl Succession {
             }
             let voted = core.me.state.former.as_ref().is_some_and(|former| former.vote.is_some());
             if voted { self.tick_after_vote(core) } else { self.tick_before_vote(core, leadership) }
-        } else if has_replaced_directory(core) {
+        } else if has_replaced_directory(core) || cannot_leave_before_successor(core) {
             self.give_up_id(core, "a later member has had this node's name and address");
         } else if let Phase::Member(_) = &core.phase {
             self.refresh_past(core, leadership);
@@ -494,4 +494,29 @@ fn has_replaced_directory(core: &Core) -> bool {
         !member.leaving && member.name == config.name && member.addr == config.advertise
     };
     may_rejoin && core.register.may_go() && ring.members.iter().any(is_in_my_place)
+}
+
+/// Whether this node is a replaced member that has handed over its replicas, but cannot leave: a step
+/// waits for its successor, which is down because this node has the address. In a zone no other member
+/// may stand in for that, so this node must succeed it now.
+fn cannot_leave_before_successor(core: &Core) -> bool {
+    let Phase::Member(members) = &core.phase else { return false };
+    let ring = &members.ring;
+    let replaced = ring.member(members.me).filter(|me| !ring.has_vote(me.number));
+    let Some(successor) = replaced.and_then(|me| ring.successor_of(me)) else { return false };
+    let config = &core.me.config;
+    let needs_me = |partition: &Partition| {
+        partition.row.contains(&members.me)
+            || matches!(partition.change, Some(Change::Cover { .. }))
+    };
+    let waits_for_successor = |partition: &Partition| {
+        partition.settling().is_some_and(|(incoming, _)| incoming == successor.number)
+    };
+    ring.counts_by_zone()
+        && successor.name == config.name
+        && successor.addr == config.advertise
+        && members.is_missing(successor.number, core.me.now)
+        && !ring.lost.contains(&members.me)
+        && !ring.partitions.iter().any(needs_me)
+        && ring.partitions.iter().any(waits_for_successor)
 }
