@@ -97,7 +97,7 @@ pub(super) fn drop_late_values(core: &mut Core, slot: Slot, page: &AntiEntropyPa
         if own.dots().any(is_late) {
             let kept = own.dots().filter(|dot| !is_late(*dot)).map(|dot| (dot, None));
             let theirs = Entry::from_parts(kept.collect(), DotSet::EMPTY);
-            apply_entry(core, slot, &key, &theirs, &[], &page.began, false);
+            apply_entry(core, slot, &key, &theirs, &[], &page.began, Adoption::Later);
         }
     }
 }
@@ -133,6 +133,7 @@ pub(super) fn apply_page(core: &mut Core, slot: Slot, page: &AntiEntropyPage) ->
         range = range.filter(|_| is_atomic);
     }
     let has_range = range.is_some();
+    let by_slot = if whole_slot { Adoption::BySlot } else { Adoption::Later };
     let is_full = page.mark.is_some() && holds(Rule::NotListedIsGone);
     let gone = if is_full { not_listed(core, slot, page) } else { Vec::new() };
     let mut deleted: BTreeMap<&Key, Vec<Dot>> = BTreeMap::new();
@@ -143,14 +144,15 @@ pub(super) fn apply_page(core: &mut Core, slot: Slot, page: &AntiEntropyPage) ->
         let deletes = deleted.remove(key).unwrap_or_default();
         // Walks skip a key without an entry, so one without values needs a context of its own.
         let is_in_range = has_range && !entry.values().is_empty() && !Subkey::is_marks(key);
-        apply_entry(core, slot, key, entry, &deletes, &page.clock, whole_slot || is_in_range);
+        let adoption = if is_in_range { Adoption::ByRange } else { by_slot };
+        apply_entry(core, slot, key, entry, &deletes, &page.clock, adoption);
     }
     if let Some(mark) = &page.mark {
         // In a full list, an omitted key is an empty entry. Joining that drops the values which the
         // sender's clock covers, and keeps newer ones.
 
         for key in gone {
-            apply_entry(core, slot, &key, &Entry::default(), &[], &page.clock, whole_slot);
+            apply_entry(core, slot, &key, &Entry::default(), &[], &page.clock, by_slot);
         }
         // This copy never saw the trimmed deletes, so it must send full lists to other replicas
         // that lack them.
@@ -194,8 +196,16 @@ fn not_listed(core: &Core, slot: Slot, page: &AntiEntropyPage) -> Vec<Key> {
     own.filter(|at| !is_listed(at)).map(|(_, key)| key).collect()
 }
 
-/// Joins one entry of a page, and the deletes of its key. `adopted` says that the page's clock is
-/// adopted in the same batch, by the slot or by a range of its keys.
+/// Whether the clock of a page is adopted in the same batch as an entry, and by what.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Adoption {
+    Later,
+    BySlot,
+    /// By a range context, as in the copy of a large slot.
+    ByRange,
+}
+
+/// Joins one entry of a page, and the deletes of its key.
 fn apply_entry(
     core: &mut Core,
     slot: Slot,
@@ -203,8 +213,9 @@ fn apply_entry(
     theirs: &Entry<Option<Value>>,
     deletes: &[Dot],
     page_clock: &DotSet,
-    adopted: bool,
+    adoption: Adoption,
 ) {
+    let adopted = adoption != Adoption::Later;
     let token = Token::of(key);
     core.store.load(token, key.as_bytes());
     let before = core.store.entry_to_change(token, key);
@@ -219,7 +230,9 @@ fn apply_entry(
     {
         core.patched.insert(slot);
         let entry = Entry::from_parts(vec![(*dot, Body::New(value.clone()))], DotSet::EMPTY);
-        return core.put_entry(slot, key, 0, &[*dot], &[], entry);
+        // The keys of a large copy would only push the latest writes out of their list.
+        let put = if adoption == Adoption::ByRange { Core::put_old_entry } else { Core::put_entry };
+        return put(core, slot, key, 0, &[*dot], &[], entry);
     }
     // Every value that the sender knows of and does not list was replaced or deleted.
     let mut context = page_clock.clone();

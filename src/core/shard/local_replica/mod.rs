@@ -154,6 +154,20 @@ impl Core {
         before: usize,
         dots: &[Dot],
         deletes: &[Dot],
+        entry: Entry<Body>,
+    ) {
+        self.recent_writes.note(slot, key, dots);
+        self.put_old_entry(slot, key, before, dots, deletes, entry);
+    }
+
+    /// Like [`Core::put_entry`], but the dots do not count as [recent](super::core::recent_writes).
+    pub(in crate::shard) fn put_old_entry(
+        &mut self,
+        slot: Slot,
+        key: &Key,
+        before: usize,
+        dots: &[Dot],
+        deletes: &[Dot],
         mut entry: Entry<Body>,
     ) {
         let (after, is_marks) = (entry.values().len(), Subkey::is_marks(key));
@@ -183,7 +197,6 @@ impl Core {
             );
         }
         self.entry_counts.changed(slot, key, before, &entry);
-        self.recent_writes.note(slot, key, dots);
         // A deleted key leaves no entry. The delete log lets anti-entropy tell a replica which key
         // a missing dot deleted.
         let deletes = if holds(Rule::DeleteLog) { deletes } else { &[] };

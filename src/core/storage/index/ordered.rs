@@ -94,6 +94,9 @@ pub(in crate::storage) struct OrderedTable<V> {
     /// The number of cells that tokens map to. A few overflow cells follow them.
     homes: usize,
     len: usize,
+    /// No cell from this one on has a key. A slot is copied in the order of its keys, and each page
+    /// would otherwise walk through all free cells behind them.
+    end: usize,
     /// The memory of keys that do not fit into their cell.
     long_keys: usize,
 }
@@ -101,7 +104,7 @@ pub(in crate::storage) struct OrderedTable<V> {
 impl<V> OrderedTable<V> {
     pub(in crate::storage) fn new(slot: Slot) -> Self {
         let first = u64::from(slot.number()) << WITHIN_SLOT;
-        OrderedTable { first, blocks: Vec::new(), homes: 0, len: 0, long_keys: 0 }
+        OrderedTable { first, blocks: Vec::new(), homes: 0, len: 0, end: 0, long_keys: 0 }
     }
 
     /// The allocated memory, excluding what the values point to.
@@ -233,6 +236,7 @@ impl<V> OrderedTable<V> {
         let key = PackedKey::new(key);
         self.long_keys += key.heap_bytes();
         self.len += 1;
+        self.end = self.end.max(free + 1);
         let mut carried = (token, Some(Cell { key, value }));
         while at <= free {
             let until = free.min(at | (BLOCK - 1));
@@ -312,6 +316,7 @@ impl<V> OrderedTable<V> {
             (block.tokens[at % BLOCK], block.cells[at % BLOCK]) = (token, Some(cell));
             next = at + 1;
         }
+        self.end = next;
     }
 
     /// The keys that sort after `after`, or all keys, in order.
@@ -326,7 +331,7 @@ impl<V> OrderedTable<V> {
             },
             None => 0,
         };
-        let cells = (from..self.capacity()).filter_map(|at| Some((self.token(at), self.cell(at)?)));
+        let cells = (from..self.end).filter_map(|at| Some((self.token(at), self.cell(at)?)));
         cells.map(|(token, cell)| (token, &cell.key, &cell.value))
     }
 }
