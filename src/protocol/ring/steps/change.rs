@@ -131,7 +131,10 @@ pub fn apply_changes(
     if anew && ring_changes.iter().any(|ring_change| needs_new_plan(ring_change, &next)) {
         // A new member may get partitions before gossip calls it up, because it has just said that
         // it is ready.
-        let is_passed_over = |number| ring_changes.contains(&RingChange::PassOver(number));
+        let is_passed_over = |number| {
+            ring_changes.contains(&RingChange::PassOver(number))
+                || waits_for_operator(ring, ring_changes, number)
+        };
         let may_own =
             |number| ring.member(number).is_none() || is_up(number) && !is_passed_over(number);
         let numbers = ring.members.iter().map(|member| member.number);
@@ -156,6 +159,20 @@ pub fn apply_changes(
         Ok(()) => Ok(next),
         Err(why) => refused(why.to_string(), "run `ringdove ring`, and try again"),
     }
+}
+
+/// Whether a member that has joined manually must stay empty in the plan for these changes. The leader
+/// replaces a wiped member by itself, so that is not the request that the member waits for.
+fn waits_for_operator(ring: &Ring, ring_changes: &[RingChange], number: MemberNumber) -> bool {
+    let is_replacement = |change: &RingChange| {
+        matches!(change, RingChange::Succeed { .. } | RingChange::ReplaceByName { .. })
+    };
+    let is_empty =
+        || !ring.partitions.iter().any(|it| it.row.contains(&number) || it.awaits(number));
+    ring.settings.manual
+        && ring_changes.iter().any(is_replacement)
+        && ring.member(number).is_some()
+        && is_empty()
 }
 
 /// Puts the members whose zone was changed into their next zones, unless they must hand over their

@@ -589,3 +589,18 @@ fn full_members_get_no_replica_when_their_volumes_are_replaced_in_turn() {
         }
     }
 }
+
+#[test]
+fn a_member_that_has_joined_manually_stays_empty_while_another_is_replaced() {
+    let joins = [RingChange::Manual(true), RingChange::Admit(newcomer(4))];
+    let mut ring = ring_of(3, 3);
+    for change in joins {
+        ring = apply_changes(&ring, &[change], |_| true).unwrap();
+    }
+    let old = MemberNumber(3);
+    let wipe = RingChange::Succeed { old, new: newcomer(5) };
+    ring = apply_changes(&ring, &[wipe], |it| it != old).unwrap();
+    drive(&mut ring, &[old], &mut ChaCha8Rng::seed_from_u64(0));
+    let replicas = [1, 2, 5].map(MemberNumber);
+    assert!(ring.partitions.iter().all(|it| same_members(&it.row, &replicas)));
+}
