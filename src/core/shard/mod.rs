@@ -269,13 +269,18 @@ impl Shard {
         self.core.handover_marks.is_yielding
     }
 
+    /// In how many slots this shard has lost data, and is catching up.
+    pub fn recovering_slots(&self) -> u64 {
+        self.core.recovery.len()
+    }
+
     /// What this shard lacks, as `doctor` would hear it. No other node is asked.
     pub fn recovery_state(&self) -> RecoveryState {
         let core = &self.core;
         let (class, classes) = (core.config.shard, core.config.shards);
         RecoveryState {
             is_missing: false,
-            slots: core.recovery.len(),
+            slots: self.recovering_slots(),
             missed: core.recovery_waits_for(),
             behind: self.anti_entropy.slots_behind(class, classes),
             full_key_memory: core.refuses_new_keys().then_some(core.config.key_memory_max),

@@ -223,7 +223,7 @@ impl World {
             let shards = Vec::from_iter(process.shards.iter().map(|running| {
                 Some(ShardFacts {
                     is_returning: running.shard.is_returning(),
-                    recovering_slots: running.shard.recovery_state().slots,
+                    recovering_slots: running.shard.recovering_slots(),
                     ..ShardFacts::default()
                 })
             }));
