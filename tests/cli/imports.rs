@@ -113,8 +113,8 @@ fn only_the_last_piece_of_a_split_export_completes_a_collection() {
 #[test]
 fn a_load_stops_without_a_quorum_and_says_where_to_continue() {
     let mut three = Three::start();
-    for stopped in 1..3 {
-        assert_eq!(three.peers[stopped].take().expect("it runs").stop(), 0);
+    for peer in &mut three.peers[1..] {
+        assert_eq!(peer.take().expect("it runs").stop(), 0);
     }
     three.wait_until_rest_is_down();
     let dir = directory();

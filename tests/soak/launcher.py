@@ -67,7 +67,7 @@ class Node:
     namespace: str | None = None
     # A command that replaces itself by the node, for example to limit its memory.
     wrapper: Sequence[str] = ()
-    process: "subprocess.Popen[bytes] | None" = field(default=None, init=False)
+    process: subprocess.Popen[bytes] | None = field(default=None, init=False)
 
     @property
     def address(self) -> str:
@@ -83,7 +83,7 @@ class Node:
     def resume(self) -> None:
         self._running().send_signal(signal.SIGCONT)
 
-    def attempt(self, *words: str | Path, lines: Iterable[str] = ()) -> "subprocess.CompletedProcess[str]":
+    def attempt(self, *words: str | Path, lines: Iterable[str] = ()) -> subprocess.CompletedProcess[str]:
         """Runs a command against this node, with `lines` as its input. The command may fail."""
         command = [self.binary, *words, "--endpoint", self.address]
         given = "".join(f"{line}\n" for line in lines)
@@ -110,7 +110,7 @@ class Node:
         # The ID of a process's CPU clock on Linux, as clock_getcpuclockid(3) gives it.
         return time.clock_gettime(~self._running().pid << 3 | 2)
 
-    def _running(self) -> "subprocess.Popen[bytes]":
+    def _running(self) -> subprocess.Popen[bytes]:
         if self.process is None:
             raise Failed(f"{self.name} does not run")
         return self.process

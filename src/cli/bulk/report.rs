@@ -416,7 +416,7 @@ impl Summary {
             Format::Table if last => format!("{}\n", problem.message),
             Format::Table | Format::Json => problem.text(format),
         };
-        self.problems.extend(Some(problem).filter(|_| told <= REPORTED_MAX));
+        self.problems.extend((told <= REPORTED_MAX).then_some(problem));
         Some(said)
     }
 }

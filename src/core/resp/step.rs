@@ -519,7 +519,7 @@ pub fn use_serial_bucket(settings: &Settings) -> String {
     // The replica that runs a script knows only its bucket.
     let database = match settings.is_in_script {
         true => database_of(&settings.bucket),
-        false => Some(settings.database).filter(|_| !settings.is_bucket_named),
+        false => (!settings.is_bucket_named).then_some(settings.database),
     };
     let way = match database {
         Some(number) => {

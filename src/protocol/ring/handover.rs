@@ -192,8 +192,8 @@ impl Ring {
         // A zone's first replica has no neighbour to pull from. It would count at once, with an
         // empty copy, if it did not wait for the other zones.
         let is_first = earlier_sets(partition).any(|set| self.needed_in(Some(zone), set) == 0);
-        let in_cluster = pulls(Some(zone).filter(|_| !is_first && !holds(Rule::ClusterPull)));
-        let mut in_zone = pulls(Some(zone).filter(|_| holds(Rule::ZonePull)));
+        let in_cluster = pulls((!is_first && !holds(Rule::ClusterPull)).then_some(zone));
+        let mut in_zone = pulls(holds(Rule::ZonePull).then_some(zone));
         if is_first && holds(Rule::FirstInZone) || !holds(Rule::ZonesApart) {
             in_zone.extend(pulls(None));
         }

@@ -174,8 +174,8 @@ fn two_clusters_are_reported_after_hours_with_their_sizes_and_one_way_out() {
     }
     start_all(&mut net);
     net.run(30.0);
-    for place in 0..3 {
-        net.nodes[place].machine.as_mut().expect("it runs").set_key_count(120);
+    for node in &mut net.nodes[..3] {
+        node.machine.as_mut().expect("it runs").set_key_count(120);
     }
     net.run(if ringdove_protocol::testing::histories::all() { 7200.0 } else { 200.0 });
     assert_eq!(health(&net, 0), "healthy");

@@ -175,7 +175,7 @@ fn salvage_saves_only_correct_data_and_all_that_is_in_intact_batches() {
                 assert!(values.is_empty(), "seed {seed}: {at:?} is gone");
             }
         }
-        for (_, owed) in found.hints.iter() {
+        for owed in found.hints.values() {
             assert!(
                 (0..=log.last).any(|batch| log
                     .state(batch)

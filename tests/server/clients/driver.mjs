@@ -60,11 +60,8 @@ async function run(call) {
       return bucket.delete(key, options);
     case 'get_many':
       return Array.from(await bucket.getMany(call.keys.map(keyOf), options), ([name, found]) => [shown(name), found]);
-    case 'keys': {
-      const keys = [];
-      for await (const name of bucket.keys({ ...options, prefix: key })) keys.push(shown(name));
-      return keys;
-    }
+    case 'keys':
+      return Array.fromAsync(bucket.keys({ ...options, prefix: key }), shown);
     case 'watch':
       stream = bucket.watch(key, options);
       return;

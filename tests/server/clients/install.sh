@@ -41,7 +41,7 @@ case $1 in
         cp "$root/tests/server/clients/driver.mjs" "$root/examples/notes.ts" .
         example node_modules/ringdove/README.md ts >readme.ts
         example "$root/src/docs/cart.md" ts >cart.ts
-        tsc --strict --skipLibCheck --target es2023 --module nodenext --typeRoots "$PROGRAMS/node/node_modules/@types" --types node ./*.ts
+        tsc --strict --skipLibCheck --target es2026 --module nodenext --typeRoots "$PROGRAMS/node/node_modules/@types" --types node ./*.ts
         exit
         ;;
 esac

@@ -133,7 +133,7 @@ fn renames_beside_pipelined_increments_lose_and_double_nothing() {
     while !is_last {
         is_last = writers.iter().all(thread::JoinHandle::is_finished);
         let commands = ["RENAME n m", "MGET m", "RENAME h i", "HVALS i", "DEL m i"];
-        for (pair, sum) in redis.pipeline(&commands).chunks_exact(2).zip(&mut sums) {
+        for (pair, sum) in redis.pipeline(&commands).as_chunks::<2>().0.iter().zip(&mut sums) {
             assert!(["OK", "ERR no such key"].contains(&&*pair[0].text()), "{pair:?}");
             let moved = pair[1].items().iter().filter(|it| **it != Reply::Null);
             *sum += moved.map(|it| it.text().parse::<usize>().unwrap()).sum::<usize>();

@@ -28,7 +28,7 @@ class Site:
     def names(self) -> list[str]:
         return [node.name for node in self.nodes]
 
-    def start(self, seeds: "Site") -> None:
+    def start(self, seeds: Site) -> None:
         """Starts nodes with empty disks and new names."""
         flags = ["--zone", self.zone, "--shards", "1"]
         for host in self.hosts:

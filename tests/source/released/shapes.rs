@@ -4,6 +4,7 @@
 //! here stops compiling if its type gains or loses a field or variant, or becomes non-exhaustive.
 //! The messages between members (`PeerMessage`) and the inside of a `View` are not covered.
 
+#![allow(clippy::unneeded_wildcard_pattern, reason = "naming a field shows that it still exists")]
 #![allow(dead_code, reason = "compiling is the test")]
 // The name of a variant that is gone would match everything.
 #![deny(non_snake_case, unreachable_patterns)]

@@ -48,7 +48,7 @@ async fn run(name: String, addr: SocketAddr) {
             Err(_) => rt::sleep(RECONNECT_PAUSE).await,
         }
     };
-    for reading in 0u64.. {
+    for reading in 0..u64::MAX {
         let key = format!("{name}-{}", reading % KEYS);
         let key = Key::new("sensors", key.as_bytes()).expect("a valid key");
         // Failures are part of the demonstration. The nodes count them, and the console plots them.

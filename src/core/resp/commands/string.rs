@@ -198,13 +198,12 @@ fn get_values(settings: &mut Settings, keys: &[Bytes]) -> StepResult {
 /// `MSET key value [key value ...]`. Outside a serial bucket this is not atomic: each key is a separate write, and after
 /// `UNKNOWN` some may be written.
 pub fn mset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    let pairs = arguments[1..].chunks_exact(2);
-    if !pairs.remainder().is_empty() {
+    let (pairs, []) = arguments[1..].as_chunks::<2>() else {
         return Err(wrong_arity("mset"));
-    }
+    };
     // Concurrent writes of one key have no order, so only the last one is sent.
     let mut seen = HashSet::default();
-    let latest = Vec::from_iter(pairs.rev().filter(|pair| seen.insert(&pair[0])));
+    let latest = Vec::from_iter(pairs.iter().rev().filter(|pair| seen.insert(&pair[0])));
     let distinct = Vec::from_iter(latest.into_iter().rev().flatten().cloned());
     in_pages(settings, &distinct, 2, set_values)
 }
@@ -226,9 +225,9 @@ pub fn msetnx(settings: &Settings, arguments: &Arguments) -> PlanResult {
 
 fn set_values(settings: &mut Settings, keys_and_values: &[Bytes]) -> StepResult {
     let mut puts = Vec::new();
-    for pair in keys_and_values.chunks_exact(2) {
-        let key = settings.key(&pair[0])?;
-        puts.push(Request::Put(settings.put(key, Some(pair[1].clone()), Basis::Overwrite)));
+    for [key, value] in keys_and_values.as_chunks::<2>().0 {
+        let key = settings.key(key)?;
+        puts.push(Request::Put(settings.put(key, Some(value.clone()), Basis::Overwrite)));
     }
     Ok(Step::AskAll(
         puts,

@@ -56,7 +56,7 @@ impl Budget {
     /// Reserves `bytes` if they fit.
     pub fn try_reserve(self: &Arc<Self>, bytes: u64) -> Option<Reservation> {
         let with_them = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= self.limit);
-        self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, with_them).ok()?;
+        self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, with_them).ok()?;
         Some(Reservation { budget: Arc::clone(self), bytes })
     }
 }

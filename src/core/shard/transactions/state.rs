@@ -80,7 +80,7 @@ impl Transaction {
             Response::Failure(reason) => Some(Abort::Refused(reason)),
             _ => {
                 self.locked.push(at);
-                Some(Abort::Retry(0)).filter(|_| holds(Rule::PrepareKnown))
+                holds(Rule::PrepareKnown).then_some(Abort::Retry(0))
             }
         };
         let rank = |it: &Abort| match it {

@@ -52,7 +52,7 @@ impl Index {
     /// The rows that the next step of dropping reads, if any.
     pub(in crate::storage) fn rows_to_drop(&self) -> Option<Span> {
         let (slot, it) = self.dropped.iter().find(|(_, it)| !it.index.is_whole)?;
-        Some(Span::of_slot(*slot, it.after.as_ref()).onwards()).filter(|_| !it.is_uncounted)
+        (!it.is_uncounted).then(|| Span::of_slot(*slot, it.after.as_ref()).onwards())
     }
 
     /// Goes on dropping slots, for about this many entries. A cut that is being copied comes first,

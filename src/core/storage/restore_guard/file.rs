@@ -194,7 +194,7 @@ impl RestoreFile {
         {
             return Ok(None);
         }
-        let lines = bytes[LINES_AT..].chunks_exact(LINE_BYTES).map(|line| {
+        let lines = bytes[LINES_AT..].as_chunks::<LINE_BYTES>().0.iter().map(|line| {
             let (said, crc) = line[..LINE_USED].split_at(12);
             let intact = crc == line_crc(&header, said).to_le_bytes();
             intact.then(|| LogEnd {

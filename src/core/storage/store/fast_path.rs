@@ -178,7 +178,7 @@ impl Store {
         self.index.load(at.0, at.1.as_bytes());
         match self.index.collections(at.0.slot())?.get(at)? {
             IndexEntry::Single { dot, .. } => {
-                Some(*dot).filter(|_| !self.index.has_range_contexts(at.0.slot()))
+                (!self.index.has_range_contexts(at.0.slot())).then_some(*dot)
             }
             IndexEntry::Full(_) => None,
         }

@@ -21,7 +21,10 @@ export function parse(text) {
 /** @type {(value: unknown) => string} */
 export const format = (value) => JSON.stringify(value, null, 2);
 
-/** @type {(value: unknown) => value is Record<string, unknown>} */
+/**
+ * @param {unknown} value
+ * @returns {value is Record<string, unknown>}
+ */
 const isObject = (value) => typeof value === 'object' && value !== null && !Array.isArray(value) && !exact.isRawJSON(value);
 
 /**

@@ -52,7 +52,7 @@ async function counter(key) {
   return html('section', {}, html('h2', {}, `Counter at ${read.value}`), ifShort(read), contributions(read.contributions, 'counter'));
 }
 
-/** @type {(key: api.Key, type: keyof COLLECTIONS) => Promise<HTMLElement>} */
+/** @type {(key: api.Key, type: keyof typeof COLLECTIONS) => Promise<HTMLElement>} */
 async function collection(key, type) {
   const [title, column] = COLLECTIONS[type];
   const [section, detail] = [html('section'), html('div')];

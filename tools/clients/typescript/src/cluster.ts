@@ -222,7 +222,7 @@ function judge(answer: Answer, call: Call): Failure | undefined {
 function origin(endpoint: string, scheme: string): string {
   const withPort = /:\d+$/.test(endpoint) ? endpoint : `${endpoint}:${DEFAULT_PORT}`;
   const text = endpoint.includes('://') ? endpoint : `${scheme}://${withPort}`;
-  const url = URL.canParse(text) ? new URL(text) : undefined;
+  const url = URL.parse(text);
   if (!url || !/^https?:$/.test(url.protocol) || url.href !== `${url.origin}/`) {
     throw new TypeError(`${JSON.stringify(endpoint)} is not an endpoint; write HOST:PORT or https://HOST:PORT`);
   }

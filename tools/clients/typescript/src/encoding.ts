@@ -64,14 +64,12 @@ export function percentEncoded(key: Key): string {
 
 /** A key in base64. */
 export function base64(key: Key): string {
-  return btoa(Array.from(keyBytes(key), (byte) => String.fromCharCode(byte)).join(''));
+  return keyBytes(key).toBase64();
 }
 
 /** The bytes that an answer has either as text, or else in base64. */
 export function bytesOf(text: string | undefined, inBase64: string | undefined): Uint8Array {
-  if (text !== undefined) return encoder.encode(text);
-  const binary = atob(inBase64 ?? '');
-  return new Uint8Array(binary.length).map((_, index) => binary.charCodeAt(index));
+  return text === undefined ? Uint8Array.fromBase64(inBase64 ?? '') : encoder.encode(text);
 }
 
 /** A key in a list or in the feed. */

@@ -50,7 +50,7 @@ impl Mix {
             options,
             begins_in_memory: has_faults && rng.chance(0.2),
             has_damage,
-            fault_every: Some(rng.micros(100_000, 1_000_000)).filter(|_| has_faults),
+            fault_every: has_faults.then_some(rng.micros(100_000, 1_000_000)),
             job: rng.pick(&[(100, 1_000), (1_000, 20_000), (10_000, 500_000)]),
             has_cold_pages: !has_damage && rng.chance(0.5),
         });

@@ -137,7 +137,7 @@ impl Server {
 
 /// The value with this name in an array of names and values.
 fn value_in(pairs: &SourceReply, name: &str) -> Option<String> {
-    let mut pairs = pairs.elements().chunks_exact(2);
+    let mut pairs = pairs.elements().as_chunks::<2>().0.iter();
     let pair = pairs.find(|pair| pair[0].text().is_some_and(|it| it == name))?;
     Some(pair[1].text()?.escape_ascii().to_string())
 }

@@ -3,20 +3,20 @@
 import asyncio
 import os
 from collections.abc import AsyncGenerator, Callable, Iterable, MutableMapping
-from typing import Any, Generic, Self, Unpack
+from typing import Any, Self, Unpack
 
 import httpx2
 
 from ._cluster import Cluster, Steps
 from ._operations import Operations
 from ._streams import Listing, Mirror, Stream, Watch
-from ._values import JSON, Codec, ConnectOptions, Entry, Key, Options, Progress, T
+from ._values import JSON, Codec, ConnectOptions, Entry, Key, Options, Progress
 
 # Further requests wait before their timeouts begin.
 REQUESTS_IN_FLIGHT = 32
 
 
-async def connect_async(endpoints: str | Iterable[str], **options: Unpack[ConnectOptions]) -> "AsyncClient":
+async def connect_async(endpoints: str | Iterable[str], **options: Unpack[ConnectOptions]) -> AsyncClient:
     """Connects to the cluster of the first endpoint that answers. An endpoint is `HOST:PORT` or a URL."""
     client = AsyncClient(Cluster(endpoints, options))
     try:
@@ -41,9 +41,9 @@ class AsyncClient:
         self._waiting = httpx2.AsyncClient(**self._cluster.http_options())
         self._in_flight = asyncio.Semaphore(REQUESTS_IN_FLIGHT)
 
-    def bucket(
+    def bucket[T](
         self, name: str, *, merge: Callable[[list[T]], T] | None = None, codec: Codec[T] = JSON, **options: Unpack[Options]
-    ) -> "AsyncBucket[T]":
+    ) -> AsyncBucket[T]:
         """A bucket, which need not exist. `merge` makes one value of concurrent ones, in whatever order they come."""
         return AsyncBucket(self, Operations(self._cluster, self._run, name, codec, merge, {}).using(options))
 
@@ -58,7 +58,7 @@ class AsyncClient:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    async def _run(self, steps: Steps[T]) -> T:
+    async def _run[T](self, steps: Steps[T]) -> T:
         if self._process != os.getpid():
             # After a fork, several processes would read each other's answers from the same connections.
             self._open()
@@ -81,13 +81,13 @@ class AsyncClient:
             except httpx2.RequestError as error:
                 answer = error
 
-    async def _iterate(self, stream: Stream[T]) -> AsyncGenerator[T, None]:
+    async def _iterate[T](self, stream: Stream[T]) -> AsyncGenerator[T]:
         while (items := await self._run(stream.step())) is not None:
             for item in items:
                 yield item
 
 
-class AsyncBucket(Generic[T]):
+class AsyncBucket[T]:
     """The keys of one bucket, from `AsyncClient.bucket`."""
 
     def __init__(self, client: AsyncClient, operations: Operations[T]) -> None:
@@ -126,16 +126,16 @@ class AsyncBucket(Generic[T]):
         """Replaces exactly the siblings that `read` has found."""
         await self._client._run(self._using(options).replace(entry, value))
 
-    def keys(self, prefix: Key = "", **options: Unpack[Options]) -> AsyncGenerator[str, None]:
+    def keys(self, prefix: Key = "", **options: Unpack[Options]) -> AsyncGenerator[str]:
         """The keys with a prefix, in byte order. Only with `available` may the list lack some."""
         return self._client._iterate(Listing(self._using(options), prefix))
 
-    def watch(self, key: Key, **options: Unpack[Options]) -> AsyncGenerator[T | None, None]:
+    def watch(self, key: Key, **options: Unpack[Options]) -> AsyncGenerator[T | None]:
         """The value of a key, and then each new one. Values in between may be skipped, but never the last."""
         return self._client._iterate(Watch(self._using(options), key))
 
     def mirror(
         self, copy: MutableMapping[str, T], prefix: Key = "", cursor: str | None = None, **options: Unpack[Options]
-    ) -> AsyncGenerator[Progress, None]:
+    ) -> AsyncGenerator[Progress]:
         """Keeps `copy` equal to the keys with a prefix, for as long as the result is iterated."""
         return self._client._iterate(Mirror(self._using(options), copy, prefix, cursor))

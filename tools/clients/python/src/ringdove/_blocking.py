@@ -3,17 +3,17 @@
 import os
 import time
 from collections.abc import Callable, Generator, Iterable, MutableMapping
-from typing import Any, Generic, Self, Unpack
+from typing import Any, Self, Unpack
 
 import httpx2
 
 from ._cluster import Cluster, Steps
 from ._operations import Operations
 from ._streams import Listing, Mirror, Stream, Watch
-from ._values import JSON, Codec, ConnectOptions, Entry, Key, Options, Progress, T
+from ._values import JSON, Codec, ConnectOptions, Entry, Key, Options, Progress
 
 
-def connect(endpoints: str | Iterable[str], **options: Unpack[ConnectOptions]) -> "Client":
+def connect(endpoints: str | Iterable[str], **options: Unpack[ConnectOptions]) -> Client:
     """Connects to the cluster of the first endpoint that answers. An endpoint is `HOST:PORT` or a URL."""
     client = Client(Cluster(endpoints, options))
     try:
@@ -32,9 +32,9 @@ class Client:
         self._http = httpx2.Client(**cluster.http_options())
         self._process = os.getpid()
 
-    def bucket(
+    def bucket[T](
         self, name: str, *, merge: Callable[[list[T]], T] | None = None, codec: Codec[T] = JSON, **options: Unpack[Options]
-    ) -> "Bucket[T]":
+    ) -> Bucket[T]:
         """A bucket, which need not exist. `merge` makes one value of concurrent ones, in whatever order they come."""
         return Bucket(self, Operations(self._cluster, self._run, name, codec, merge, {}).using(options))
 
@@ -48,7 +48,7 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _run(self, steps: Steps[T]) -> T:
+    def _run[T](self, steps: Steps[T]) -> T:
         if self._process != os.getpid():
             # After a fork, several processes would read each other's answers from the same connections.
             self._http = httpx2.Client(**self._cluster.http_options())
@@ -68,12 +68,12 @@ class Client:
             except httpx2.RequestError as error:
                 answer = error
 
-    def _iterate(self, stream: Stream[T]) -> Generator[T, None, None]:
+    def _iterate[T](self, stream: Stream[T]) -> Generator[T]:
         while (items := self._run(stream.step())) is not None:
             yield from items
 
 
-class Bucket(Generic[T]):
+class Bucket[T]:
     """The keys of one bucket, from `Client.bucket`."""
 
     def __init__(self, client: Client, operations: Operations[T]) -> None:
@@ -112,16 +112,16 @@ class Bucket(Generic[T]):
         """Replaces exactly the siblings that `read` has found."""
         self._client._run(self._using(options).replace(entry, value))
 
-    def keys(self, prefix: Key = "", **options: Unpack[Options]) -> Generator[str, None, None]:
+    def keys(self, prefix: Key = "", **options: Unpack[Options]) -> Generator[str]:
         """The keys with a prefix, in byte order. Only with `available` may the list lack some."""
         return self._client._iterate(Listing(self._using(options), prefix))
 
-    def watch(self, key: Key, **options: Unpack[Options]) -> Generator[T | None, None, None]:
+    def watch(self, key: Key, **options: Unpack[Options]) -> Generator[T | None]:
         """The value of a key, and then each new one. Values in between may be skipped, but never the last."""
         return self._client._iterate(Watch(self._using(options), key))
 
     def mirror(
         self, copy: MutableMapping[str, T], prefix: Key = "", cursor: str | None = None, **options: Unpack[Options]
-    ) -> Generator[Progress, None, None]:
+    ) -> Generator[Progress]:
         """Keeps `copy` equal to the keys with a prefix, for as long as the result is iterated."""
         return self._client._iterate(Mirror(self._using(options), copy, prefix, cursor))

@@ -12,16 +12,16 @@ import ssl
 import time
 from collections.abc import Callable, Generator, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
 import httpx2
 
 from ._errors import Error, Refused, Unavailable, UnknownOutcome
-from ._values import ConnectOptions, T
+from ._values import ConnectOptions
 
 # Yields a request or the seconds of a pause, and is sent the response or the failure of the request.
-Steps: TypeAlias = Generator[httpx2.Request | float, httpx2.Response | httpx2.RequestError | None, T]
+type Steps[T] = Generator[httpx2.Request | float, httpx2.Response | httpx2.RequestError | None, T]
 
 CLUSTER = "ringdove-cluster"
 DEFAULT_PORT = 7400

@@ -10,14 +10,14 @@ import secrets
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Any, Generic
+from typing import Any
 from urllib.parse import quote
 
 import httpx2
 
 from ._cluster import Call, Cluster, Steps, duration
 from ._errors import Conflict, Refused, Unavailable, UnknownOutcome
-from ._values import BYTES, Codec, Entry, Key, Options, T
+from ._values import BYTES, Codec, Entry, Key, Options
 
 KEYS_PER_BATCH = 256
 # How long an available `put` tries to learn what it replaces.
@@ -40,7 +40,7 @@ def bytes_in(document: dict[str, Any], name: str) -> bytes:
 
 
 @dataclass(frozen=True)
-class Operations(Generic[T]):
+class Operations[T]:
     """A bucket with the options of one call."""
 
     cluster: Cluster
@@ -55,7 +55,7 @@ class Operations(Generic[T]):
         if self.bucket in ("", ".", ".."):
             raise ValueError(f"a URL cannot name the bucket {self.bucket!r}")
 
-    def using(self, options: Options) -> "Operations[T]":
+    def using(self, options: Options) -> Operations[T]:
         """The same bucket with further options."""
         if unknown := options.keys() - Options.__optional_keys__:
             raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
@@ -212,7 +212,7 @@ class Operations(Generic[T]):
             raise
 
 
-def _present(value: T, what: str) -> T:
+def _present[T](value: T, what: str) -> T:
     # A function that has changed its argument and returns nothing would otherwise replace the data with null.
     if value is None:
         raise TypeError(f"{what} must not give None, which stands for no value; `delete` removes a key")

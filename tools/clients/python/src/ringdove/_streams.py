@@ -3,14 +3,14 @@
 import math
 import time
 from collections.abc import MutableMapping
-from typing import Any, Generic, Protocol
+from typing import Any, Protocol
 
 import httpx2
 
 from ._cluster import Call, Steps
 from ._errors import Refused
 from ._operations import Operations, bytes_in, key_bytes, key_text
-from ._values import Key, Progress, T
+from ._values import Key, Progress
 
 # How long a node holds a request while nothing changes. A frozen node is noticed only after that.
 WAIT_SECONDS = 10.0
@@ -18,11 +18,11 @@ WAIT_SECONDS = 10.0
 CATCH_UP_SECONDS = 2.0
 
 
-class Stream(Protocol[T]):
+class Stream[T](Protocol):
     def step(self) -> Steps[list[T] | None]: ...
 
 
-def _patient(bucket: Operations[T]) -> Operations[T]:
+def _patient[T](bucket: Operations[T]) -> Operations[T]:
     return bucket if "retry_for" in bucket.options else bucket.using({"retry_for": math.inf})
 
 
@@ -54,7 +54,7 @@ class Listing:
         return f"the list may lack keys, because these members do not answer: {', '.join(page['missing'])}"
 
 
-class Watch(Generic[T]):
+class Watch[T]:
     """The value of a key, and each later one."""
 
     def __init__(self, bucket: Operations[T], key: Key) -> None:
@@ -74,7 +74,7 @@ class Watch(Generic[T]):
         return [self._bucket.value(self._bucket.entry(self._key, response.json()))]
 
 
-class Mirror(Generic[T]):
+class Mirror[T]:
     """Keeps a mapping equal to the keys with a prefix.
 
     Invariant: the cursor that the program sees never passes a change that the copy lacks. A key is removed

@@ -6,12 +6,10 @@ import ssl
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Any, Generic, Literal, TypedDict, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Literal, TypedDict
 
 # The client returns keys as `str`. Bytes that are not UTF-8 become surrogates, as in `os.listdir`.
-Key = str | bytes
+type Key = str | bytes
 
 
 class Options(TypedDict, total=False):
@@ -37,7 +35,7 @@ class ConnectOptions(TypedDict, total=False):
 
 
 @dataclass(frozen=True)
-class Codec(Generic[T]):
+class Codec[T]:
     """Converts between the values of a program and the bytes of a key."""
 
     encode: Callable[[T], bytes]
@@ -54,7 +52,7 @@ BYTES: Codec[bytes] = Codec(lambda value: bytes(memoryview(value)), bytes)
 
 
 @dataclass(frozen=True)
-class Entry(Generic[T]):
+class Entry[T]:
     """A key as one read has found it."""
 
     key: str
