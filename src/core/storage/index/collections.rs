@@ -52,7 +52,7 @@ impl Collections {
     }
 
     pub(in crate::storage) fn get(&self, at: &Position) -> Option<&IndexEntry> {
-        self.entries.get(at)
+        if is_beyond_last(&self.entries, at) { None } else { self.entries.get(at) }
     }
 
     /// The entries from a position on, in order.
@@ -92,6 +92,9 @@ impl Collections {
         now: IndexEntry,
         is_alike: impl Fn(Dot) -> bool,
     ) -> Result<IndexEntry, IndexEntry> {
+        if is_beyond_last(&self.entries, at) {
+            return Err(now);
+        }
         let (Some(held), &IndexEntry::Single { dot, deadline, .. }) =
             (self.entries.get_mut(at), &now)
         else {
@@ -178,6 +181,12 @@ impl Collections {
     }
 }
 
+/// Whether a position comes after all entries. A collection is copied in the order of its members, and
+/// a search for the last position is the slowest one: it compares all keys of each node on its way.
+fn is_beyond_last(entries: &BTreeMap<Position, IndexEntry>, at: &Position) -> bool {
+    entries.last_key_value().is_none_or(|(last, _)| last < at)
+}
+
 /// Whether any entry in the cell of `at` other than `at` itself is live.
 fn has_live_neighbour(
     entries: &BTreeMap<Position, IndexEntry>,
@@ -190,10 +199,11 @@ fn has_live_neighbour(
     };
     let later = || entries.range((Excluded(at), Unbounded)).map_while(of_cell);
     let earlier = || entries.range((Unbounded, Excluded(at))).rev().map_while(of_cell);
+    let is_last = entries.last_key_value().is_some_and(|(last, _)| last == at);
     // A set has no subtotals, so each of its cells is one entry. In other cells only subtotals
     // follow another.
     subkey.section != Section::Cells(DataType::Set)
-        && (later().any(|live| live > 0)
+        && (!is_last && later().any(|live| live > 0)
             || subkey.subtotal.is_some() && earlier().any(|live| live > 0))
 }
 
