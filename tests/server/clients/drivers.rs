@@ -78,7 +78,9 @@ impl Driver {
 
     fn call(&mut self, mut call: Value) -> Value {
         call.as_object_mut().unwrap().entry("bucket").or_insert(self.name.into());
-        writeln!(self.child.stdin.as_mut().unwrap(), "{call}").unwrap();
+        // Node.js takes this character for the end of a line.
+        let line = call.to_string().replace('\u{2028}', "\\u2028");
+        writeln!(self.child.stdin.as_mut().unwrap(), "{line}").unwrap();
         let answer = self.answers.recv_timeout(TIMEOUT);
         let answer = answer.unwrap_or_else(|why| panic!("{}: {call}: {why}", self.name));
         serde_json::from_str(&answer).unwrap()
