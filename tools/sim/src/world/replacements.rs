@@ -109,7 +109,11 @@ impl World {
             Story::Outage => {
                 self.kill(node);
                 let seconds = self.faults.rng.pick(&[3, 10, 10, 10, 20, 20, 150]);
+                // The limit of steps is to find work that never ends, and an outage ends by the clock. Two
+                // long ones would use it up with the summaries of idle nodes.
+                let steps = std::mem::take(&mut self.steps);
                 self.run_until(self.cluster.now + Duration::from_secs(seconds), |_| false);
+                self.steps = steps;
                 self.start(node);
                 self.cluster.counts.interrupted_copies += 1;
             }
