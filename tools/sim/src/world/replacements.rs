@@ -126,6 +126,16 @@ impl World {
 
     fn wipe(&mut self, node: usize) {
         self.destroy(node);
+        // While a forced epoch has left a key with one replica, a single hint is a sloppy quorum. No
+        // replica has confirmed such a write, so readiness promises nothing for it.
+        let ops = self.cluster.history.ops.iter();
+        let in_one_hint = ops.filter(|op| op.needed == 1 && op.replicas == 0);
+        let keys = &self.cluster.history.keys;
+        let dots = in_one_hint.flat_map(|op| op.dots.iter().map(|dot| (keys[op.key].slot, *dot)));
+        let dots = BTreeSet::from_iter(dots);
+        if !dots.is_empty() {
+            self.cluster.excuse_among(|slot, dot| dots.contains(&(slot, dot)));
+        }
         self.run_for(Duration::from_secs(1));
         self.start(node);
     }
