@@ -1,12 +1,28 @@
 //! The common ancestor of siblings, and what each of them has changed, as text and JSON.
 
+use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::Ancestry;
 use serde::Serialize;
 
 use super::paint::Paint;
-use super::values::{LiveValue, ValueJson};
+use super::values::{LiveValue, ValueJson, key_command};
 use super::words::{preview, time, wrapped};
 use crate::merge::{Lists, MergeError, changes, merge_by_history};
+
+/// The command that merges the siblings of a key, if they are JSON. With a common ancestor it keeps
+/// removals too. It begins with the values as they are then, so it discards none unseen.
+pub(crate) fn merge_command(
+    key: &Key,
+    ancestry: Option<&Ancestry>,
+    are_json: bool,
+) -> Option<String> {
+    let merges = [(Lists::Exact, "--merge json"), (Lists::KeepingAdditions, "--merge json-lists")];
+    let works = |lists| ancestry.is_some_and(|it| merge_by_history(it, lists).is_ok());
+    let flags = merges.into_iter().find(|(lists, _)| works(*lists)).map(|(_, flags)| flags);
+    let has_ancestor = ancestry.is_some_and(|it| it.ancestors.is_some());
+    let flags = flags.or((are_json && !has_ancestor).then_some("--merge json-union"))?;
+    Some(key_command("siblings resolve", key, flags))
+}
 
 /// What the sibling with an index has changed since the common ancestor. If it shares a later ancestor
 /// with some others, the changes since that one follow, because the merge goes by them.

@@ -227,8 +227,19 @@ fn unbroken(text: &str) -> Vec<String> {
     words
 }
 
-/// A preview of a value: at most `width` characters, on one line. Text is quoted as in JSON; other
-/// bytes are shown as hex. `head` has the first bytes of the value, and `len` is its full length.
+/// Whether a value is a JSON object or array, as far as its first bytes tell.
+pub(crate) fn is_json_document(head: &[u8], len: u64) -> bool {
+    let mut marks = head.iter().filter(|byte| !byte.is_ascii_whitespace());
+    matches!(marks.next(), Some(b'{' | b'['))
+        && match serde_json::from_slice::<serde::de::IgnoredAny>(head) {
+            Ok(_) => true,
+            Err(error) => error.is_eof() && (head.len() as u64) < len,
+        }
+}
+
+/// A preview of a value: at most `width` characters, on one line. A JSON document is shown as it is,
+/// other text is quoted as in JSON, and other bytes are shown as hex.
+/// `head` has the first bytes of the value, and `len` is its full length.
 pub(crate) fn preview(head: &[u8], len: u64, width: usize) -> String {
     let whole = head.len() as u64 == len;
     let (text, cut) = match std::str::from_utf8(head) {
@@ -241,6 +252,15 @@ pub(crate) fn preview(head: &[u8], len: u64, width: usize) -> String {
     };
     if text.chars().any(|c| c.is_control() && !matches!(c, '\n' | '\t' | '\r')) {
         return hex(head, len, width);
+    }
+    if is_json_document(head, len) {
+        // JSON has line breaks and tabs only between its tokens.
+        let line = Vec::from_iter(
+            text.split(['\n', '\r', '\t']).map(str::trim).filter(|it| !it.is_empty()),
+        )
+        .join(" ");
+        let shown = String::from_iter(line.chars().take(width.saturating_sub(1)));
+        return if whole && shown == line { shown } else { format!("{shown}… ({})", size(len)) };
     }
     let mut shown = String::from("\"");
     let mut left = width.saturating_sub(3);
@@ -398,6 +418,9 @@ mod tests {
         assert_eq!(preview(&[0xff, 0, 1], 3, 40), "0xff0001 (3 bytes)");
         assert_eq!(preview(&"ä".as_bytes()[..1], 2, 40), "\"…\" (2 bytes)");
         assert_eq!(preview(b"", 0, 40), "\"\"");
+        assert_eq!(preview(b"{\n\t\"a\": [1]\n}", 13, 40), r#"{ "a": [1] }"#);
+        assert_eq!(preview(br#"["tea","mi"#, 900, 40), r#"["tea","mi… (900 bytes)"#);
+        assert_eq!(preview(b"[INFO] up", 9, 40), r#""[INFO] up""#);
     }
 
     #[test]

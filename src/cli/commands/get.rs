@@ -214,7 +214,8 @@ async fn conflict(client: &Client, key: &Key, got: &GetResponse, output: &Output
         "all of them are kept until one write replaces them",
         explained(&[
             (key_command("explain", key, ""), "how it came about"),
-            (render::pick_first_command(key, &shown.dots()), "keep value #1"),
+            (key_command("siblings show", key, ""), "the ways to merge them"),
+            (render::pick_first_command(key, &shown.dots()), "keep only value #1"),
             (key_command("get", key, "--all"), "print all values"),
         ]),
     );

@@ -14,7 +14,6 @@ use crate::cli::output::Output;
 use crate::cli::render::{self, NumberedValues};
 use crate::cli::requests::past::{is_of, shown_ancestry};
 use crate::cli::requests::reads::{not_found, note_omitted, note_short, read_omitted};
-use crate::merge::{Lists, merge_by_history};
 
 /// Runs a command about siblings.
 pub(crate) async fn siblings(
@@ -117,18 +116,14 @@ async fn show_one(
         }));
     }
     if all > 1 {
-        // A merge and an edit begin with the values as they are then, so they discard none unseen.
-        let anew = |flags| render::key_command("siblings resolve", &key, flags);
-        let merges =
-            [(Lists::Exact, "--merge json"), (Lists::KeepingAdditions, "--merge json-lists")];
-        let works = |lists| ancestry.as_ref().is_some_and(|it| merge_by_history(it, lists).is_ok());
-        let merge =
-            merges.into_iter().find(|(lists, _)| works(*lists)).map(|(_, flags)| anew(flags));
+        let is_json = |bytes: &[u8]| render::words::is_json_document(bytes, bytes.len() as u64);
+        let are_json = got.values.iter().all(|(_, value)| is_json(&value.bytes));
+        let merge = render::merge_command(&key, ancestry.as_ref(), are_json);
         let seen = shown.dots();
         let commands = merge.into_iter().chain([
             render::pick_first_command(&key, &seen),
             render::resolve_command(&key, "--value MERGED", &seen),
-            anew("--edit"),
+            render::key_command("siblings resolve", &key, "--edit"),
         ]);
         let commands = Vec::from_iter(commands.map(|it| output.advice.complete(&it)));
         output.print(format!("\nnext:  {}\n", commands.join("\n       ")));
