@@ -26,6 +26,7 @@ mod supervisor;
 #[cfg(test)]
 mod tests;
 mod typed;
+mod units;
 
 use std::borrow::Cow;
 use std::process::ExitCode;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::Deserialize;
-use serde::de::{Deserializer, Error};
+use serde::de::{Deserializer, Error, IntoDeserializer};
 
 use super::args::{
     Common, DataArgs, FrontChoice, StartArgs, SyncChoice, copy_count, founder_count, shard_count,
@@ -104,11 +104,11 @@ struct File {
 struct FileLimits {
     #[serde(default, deserialize_with = "limit")]
     requests: Option<u64>,
-    #[serde(default, deserialize_with = "limit")]
+    #[serde(default, deserialize_with = "size_limit")]
     request_bytes: Option<u64>,
-    #[serde(default, deserialize_with = "limit")]
+    #[serde(default, deserialize_with = "size_limit")]
     hint_bytes: Option<u64>,
-    #[serde(default, deserialize_with = "limit")]
+    #[serde(default, deserialize_with = "size_limit")]
     key_memory: Option<u64>,
 }
 
@@ -259,11 +259,35 @@ fn limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::E
     }
 }
 
+/// A limit in bytes, or with a unit.
+fn size_limit<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    const FORMS: &str = r#"a size is a number of bytes, or a text such as "64MiB""#;
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Size {
+        Bytes(i64),
+        Text(String),
+    }
+    let bytes = match Size::deserialize(deserializer).map_err(|_| D::Error::custom(FORMS))? {
+        Size::Bytes(bytes) => bytes,
+        Size::Text(text) => super::units::bytes(&text).ok_or(D::Error::custom(FORMS))? as i64,
+    };
+    limit(bytes.into_deserializer())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cli::args::{Cli, Command};
     use clap::{CommandFactory, Parser};
+
+    #[test]
+    fn a_size_may_have_a_unit() {
+        let size =
+            |text| toml::from_str::<FileLimits>(&format!("key-memory = {text}")).ok()?.key_memory;
+        assert_eq!([r#""1GiB""#, r#""50Mi""#, "7"].map(size), [1 << 30, 50 << 20, 7].map(Some));
+        assert_eq!([r#""1Mbit""#, r#""0MB""#, r#""7""#, "0", "1.5"].map(size), [None; 5]);
+    }
 
     fn settings(typed: &[&str], file: &str) -> Result<Settings, CliError> {
         let dir = tempfile::tempdir().expect("a directory");

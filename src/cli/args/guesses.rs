@@ -22,7 +22,8 @@ const RISKY_COMMANDS: [&str; 10] = [
 
 /// The names that other stores use for a command, and Ringdove's names for it. The first that exists at
 /// the place is suggested.
-const SYNONYMS: [(&[&str], &[&str]); 14] = [
+const SYNONYMS: [(&[&str], &[&str]); 15] = [
+    (&["serve", "server", "run"], &["start"]),
     (&["incr"], &["counter"]),
     (&["hash", "hset"], &["map"]),
     (&["zset"], &["sorted"]),
@@ -52,7 +53,23 @@ struct Tip {
     text: &'static str,
 }
 
-const TIPS: [Tip; 5] = [
+const TIPS: [Tip; 8] = [
+    Tip {
+        words: &["conflicts", "conflict"],
+        after: &["ringdove"],
+        text: "to list the keys with conflicts, use 'ringdove siblings list'",
+    },
+    Tip {
+        words: &["resolve", "merge"],
+        after: &["ringdove"],
+        text: "to resolve a conflict, use 'ringdove siblings resolve KEY'",
+    },
+    Tip {
+        words: &["delete", "drop", "rm", "remove"],
+        after: &["bucket"],
+        text: "to delete the keys of a bucket, use 'ringdove delete --prefix \"\" -b NAME'; to remove \
+               only its policy, use 'ringdove bucket unset NAME'",
+    },
     Tip {
         words: &["leave", "remove", "decommission", "removenode"],
         after: &["ringdove", "members"],
@@ -110,7 +127,9 @@ pub(super) fn suggest_command(error: &mut Error, parent: &Command) {
     }
     let synonyms = SYNONYMS.iter().filter(|(others, _)| others.contains(&typed.as_str()));
     let mut names = synonyms.flat_map(|(_, names)| *names);
-    if let Some(name) = names.find(|name| parent.find_subcommand(name).is_some()) {
+    // `bucket unset` keeps the keys, which is not what other stores mean by deleting a bucket.
+    let is_explained = parent.get_name() == "bucket" && tip(&typed, parent).is_some();
+    if let Some(name) = names.find(|name| !is_explained && parent.find_subcommand(name).is_some()) {
         similar = vec![(*name).to_owned()];
     }
     if !similar.is_empty() {
@@ -134,6 +153,21 @@ pub(super) fn suggest_argument(error: &mut Error, command: &Command) -> bool {
                 true => "this command has no level to choose".to_owned(),
                 false => format!("to choose the level, use {}", flags.join(" or ")),
             })
+        }
+        "-r" | "--read-level" if has(&"write-level") => {
+            Some("this command only writes; to choose its level, use '--write-level'".to_owned())
+        }
+        "-w" | "--write-level" if has(&"read-level") => {
+            Some("this command only reads; to choose its level, use '--read-level'".to_owned())
+        }
+        "--replication-factor" | "--replicas" | "--rf" if has(&"copies") => {
+            Some("for the number of replicas, use '--copies'".to_owned())
+        }
+        "-p" | "--port" | "--host" | "--address" if has(&"listen") => {
+            Some("for the address of the node, use '--listen HOST:PORT'".to_owned())
+        }
+        "-p" | "--port" | "--host" | "--address" => {
+            Some("to name the node, use '--endpoint HOST:PORT'".to_owned())
         }
         "--join" | "--peers" if has(&"seeds") => Some(JOIN_TIP.to_owned()),
         "--prefix" if command.get_positionals().any(|arg| arg.get_id() == "prefix") => {
@@ -215,7 +249,18 @@ mod tests {
             ("keys --level one", &[]),
             ("buckets", &["ringdove bucket used"]),
             ("bucket ls", &["list"]),
-            ("bucket rm carts", &["unset"]),
+            (
+                "bucket delete carts",
+                &[r#"ringdove delete --prefix "" -b NAME"#, "ringdove bucket unset NAME"],
+            ),
+            ("conflicts", &["ringdove siblings list"]),
+            ("resolve cart", &["ringdove siblings resolve KEY"]),
+            ("serve", &["start"]),
+            ("start --replication-factor 3", &["--copies"]),
+            ("start --port 7401", &["--listen HOST:PORT"]),
+            ("get k -p 7401", &["--endpoint HOST:PORT"]),
+            ("put k v -r all", &["--write-level"]),
+            ("get k -w all", &["--read-level"]),
             ("set k v", &["put"]),
             ("get k --level one", &["--read-level"]),
             ("put k v --consistency=all", &["--write-level"]),

@@ -179,6 +179,12 @@ pub(crate) struct Common {
     /// no secret.
     #[arg(skip)]
     pub without_credentials: bool,
+    /// The addresses in `RINGDOVE_SEEDS`, unless an endpoint was named.
+    #[arg(skip)]
+    pub seeds: Vec<String>,
+    /// Whether the seeds are tried after the default endpoint. Otherwise they are only advised.
+    #[arg(skip)]
+    pub tries_seeds: bool,
 }
 
 /// How answers are printed.
@@ -280,6 +286,23 @@ pub(crate) enum Command {
     Export(ExportArgs),
     /// Load an export, a running Redis, or a lone node's data or backup
     Import(ImportArgs),
+}
+
+impl Command {
+    /// Whether any member gives the same answer. Health checks rely on it that the other commands
+    /// fail when their own node is down.
+    fn is_about_keys(&self) -> bool {
+        use Command::*;
+        match self {
+            Get(_) | Put(_) | Delete(_) | Expire(_) | Persist(_) | Lease(_) | Watch(_)
+            | Counter(_) | Map(_) | Set(_) | Sorted(_) | Keys(_) | Siblings(_) | Explain(_)
+            | Transact(_) | History(_) | Revert(_) | Bucket(_) | Export(_) | Import(_) => true,
+            Demo(_) | Start(_) | Status(_) | Console(_) | Members(_) | Ring(_) | Doctor(_)
+            | Top(_) | Plan(_) | Apply(_) | Pause(_) | Resume(_) | CopyRate(_) | Abort(_)
+            | ForceEpoch(_) | Bench(_) | Secret(_) | Token(_) | Backup(_) | Verify(_)
+            | Restore(_) | Manual(_) | Inspect(_) => false,
+        }
+    }
 }
 
 /// Parses a boolean flag or its variable. A script that fills `--flag=$VALUE` with nothing leaves the

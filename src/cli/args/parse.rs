@@ -53,7 +53,16 @@ pub(crate) fn parse(typed: impl IntoIterator<Item = OsString>) -> Result<Cli, Er
     if let Some((command, what)) = first_ignored_flag(&mut table, &matches) {
         return Err(command.error(ErrorKind::ArgumentConflict, what));
     }
-    Cli::from_arg_matches(&matches)
+    let mut cli = Cli::from_arg_matches(&matches)?;
+    let names_endpoint = matches.value_source("endpoint") == Some(ValueSource::CommandLine)
+        || variable("RINGDOVE_ENDPOINT").is_some();
+    if let Some(seeds) = variable("RINGDOVE_SEEDS").filter(|_| !names_endpoint) {
+        let seeds = seeds.to_string_lossy();
+        let seeds = seeds.split(',').map(str::trim).filter(|seed| !seed.is_empty());
+        cli.common.seeds = seeds.map(str::to_owned).collect();
+    }
+    cli.common.tries_seeds = cli.command.is_about_keys();
+    Ok(cli)
 }
 
 /// Finds the first flag on the command line that would be ignored. Returns its command, and the

@@ -12,13 +12,14 @@ use ringdove_io::rt;
 use ringdove_io::security::Credentials;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::Policies;
+use ringdove_protocol::shell;
 use ringdove_protocol::timeouts::TimeoutFactor;
 use ringdove_protocol::wire::{
     Answer, CommandError, Consistency, FailureCode, FailureReason, Question,
 };
 
 use self::credentials::credentials;
-use super::args::{BucketArgs, Common, KeyArgs, KeyEncoding};
+use super::args::{BucketArgs, Common, DEFAULT_ENDPOINT, KeyArgs, KeyEncoding};
 use super::error::CliError;
 use super::error::type_names::{actual_type, name_type};
 use super::exit::Exit;
@@ -86,7 +87,33 @@ pub(crate) async fn connect_with(
     }
     let endpoints: Vec<String> =
         common.endpoint.iter().map(|endpoint| with_port(endpoint)).collect();
-    Ok(Dialler::of(common).open(&endpoints, credentials).await?)
+    let dialler = Dialler::of(common);
+    let seeds = common.seeds.iter().map(|seed| with_port(seed));
+    let seeds = Vec::from_iter(seeds.filter(|seed| !endpoints.contains(seed)));
+    match dialler.clone().open(&endpoints, credentials.clone()).await {
+        Err(error) if is_down(&error) && !seeds.is_empty() && common.tries_seeds => {
+            let client = dialler.open(&[seeds, endpoints].concat(), credentials).await?;
+            let node = client.node().map_or("another node".to_owned(), |node| node.name);
+            let note =
+                format!("{DEFAULT_ENDPOINT} does not answer; using {node} of RINGDOVE_SEEDS");
+            Output::standard(common.output).note(&note);
+            Ok(client)
+        }
+        Err(error) if is_down(&error) && !seeds.is_empty() => {
+            let others = shell::option("--endpoint", seeds.join(","));
+            let mut error = CliError::from(error);
+            error.next = format!("to ask another node of RINGDOVE_SEEDS, add {others}");
+            Err(error)
+        }
+        opened => Ok(opened?),
+    }
+}
+
+/// Whether no node was reached at all, as opposed to one that has turned this client away.
+fn is_down(error: &RequestError) -> bool {
+    matches!(error, RequestError::Unreachable { .. })
+        && !error.is_locked_out()
+        && !error.is_other_cluster()
 }
 
 /// Opens clients with the name and the timeouts of a command line.
@@ -292,10 +319,10 @@ impl From<RequestError> for CliError {
             _ => (Exit::Error, None),
         };
         let next = match &error {
-            RequestError::Unreachable { .. }
-                if !error.is_locked_out() && !error.is_other_cluster() =>
-            {
-                "start a node with `ringdove start`, or name another with --endpoint HOST:PORT"
+            // Without its usual flags, `start` would found an empty cluster beside the real one.
+            error if is_down(error) => {
+                "name a running node with --endpoint HOST:PORT, or start this one again as before; \
+                 only if there is no cluster yet, found one with `ringdove start`"
                     .to_owned()
             }
             RequestError::Unknown(unknown) if unknown.repeatable => {
@@ -322,6 +349,30 @@ impl From<RequestError> for CliError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_commands_on_keys_go_on_to_the_seeds() {
+        use crate::server::{Node, NodeConfig};
+
+        let home = tempfile::tempdir().unwrap();
+        let node = Node::start(NodeConfig {
+            listen: ([127, 0, 0, 1], 0).into(),
+            pages: Some(home.path().to_owned()),
+            ..NodeConfig::new(home.path().join("data"))
+        })
+        .unwrap();
+        let connect = |command: &str| {
+            // Nothing listens on this port. It stands for the default endpoint.
+            let line = format!("ringdove {command} --endpoint 127.0.0.1:1 --timeout 1m");
+            let cli = crate::cli::args::parse(line.split(' ').map(Into::into)).unwrap();
+            rt::block_on(connect(&Common { seeds: vec![node.addr().to_string()], ..cli.common }))
+        };
+        assert!(connect("get k").is_ok());
+        let error = connect("status").unwrap_err();
+        assert_eq!(error.exit, Exit::Unreachable);
+        assert!(error.next.ends_with(&format!("add --endpoint {}", node.addr())), "{}", error.next);
+        node.stop();
+    }
 
     #[test]
     fn the_port_or_the_host_may_be_left_out() {

@@ -28,6 +28,8 @@ const fn other(name: &'static str, advice: &'static str) -> Format {
 pub(super) const GZIP: &[u8] = b"\x1f\x8b\x08";
 
 const SAVE_AS_TEXT: &str = "open it in its program, and save it as CSV or plain text in UTF-8";
+const THROUGH_REDIS: &str =
+    "load it into Redis, and copy the keys with `ringdove import redis://HOST:PORT`";
 const ANOTHER_FILE: &str = "name a text file";
 
 /// The format of a file that begins with these bytes, unless it may be text.
@@ -64,9 +66,8 @@ pub(super) fn recognise(front: &[u8]) -> Option<Format> {
         _ if begins(b"{\\rtf1") => other("rich text (RTF)", SAVE_AS_TEXT),
         _ if begins(b"SQLite format 3\0") => other("an SQLite database", "export a table as CSV"),
         _ if begins(b"PAR1\x15") => other("a Parquet file", "export it as CSV or JSON lines"),
-        _ if begins(b"REDIS00") && at(9, b"\xfa") => {
-            other("a Redis snapshot (RDB)", "load it into Redis, and copy the keys with a client")
-        }
+        _ if begins(b"REDIS00") && at(9, b"\xfa") => other("a Redis snapshot (RDB)", THROUGH_REDIS),
+        _ if begins(b"*2\r\n$6\r\nSELECT\r\n") => other("a Redis log (AOF)", THROUGH_REDIS),
         _ if begins(b"%PDF-1.") || begins(b"%PDF-2.") => other("a PDF document", ANOTHER_FILE),
         _ if begins(b"\x89PNG") || begins(b"\xff\xd8\xff") => other("an image", ANOTHER_FILE),
         _ if begins(b"\x7fELF") => other("a program", ANOTHER_FILE),

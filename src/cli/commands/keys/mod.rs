@@ -59,7 +59,8 @@ pub(crate) async fn keys(
     let range = KeyRange { bucket, prefix: args.prefix.as_encoded_bytes().to_vec(), bounds };
     let mut pages = KeyPages::new(&client, range, args.from.clone().unwrap_or_default())?;
     // Lines without a bucket would not tell keys of two buckets apart.
-    let mut printer = Printer { json: args.all_buckets || output.format == Format::Json, odd: 0 };
+    let mut printer =
+        Printer { json: args.all_buckets || output.format == Format::Json, odd: 0, is_empty: true };
     if args.unsorted {
         pages = pages.unsorted();
         unsorted(&mut pages, args.most, &mut printer, output).await?;
@@ -71,6 +72,11 @@ pub(crate) async fn keys(
     }
     pages.check("the keys of all other members are listed")?;
     printer.check()?;
+    if printer.is_empty && args.prefix.as_encoded_bytes().iter().any(|byte| b"*?".contains(byte)) {
+        output.note(
+            "no key has this prefix. It is not a pattern, so leave out everything from * or ? on",
+        );
+    }
     Ok(Exit::Ok)
 }
 
@@ -204,10 +210,12 @@ struct Printer {
     json: bool,
     /// The number of keys that were not printed, because they cannot be written as a line of text.
     odd: u64,
+    is_empty: bool,
 }
 
 impl Printer {
     fn print(&mut self, line: &TypedKey, output: &mut Output) {
+        self.is_empty = false;
         if self.json {
             output.print(render::key_json(line));
         } else if is_plain_line(&line.info.key) {
