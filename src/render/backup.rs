@@ -49,7 +49,7 @@ pub(crate) fn backed_up_text(done: &BackupSummary, data: &Path) -> String {
     let BackupSummary { dir, manifest, linked, copied } = done;
     let shares = if *linked > 0 { HARD_LINK_NOTE } else { "" };
     format!(
-        "backup of {} in {}: {} linked, {} copied\n{shares}next:  {}\n",
+        "backup of {} in {}: {} linked, {} copied\n{shares}if the data directory is ever lost:  {}\n",
         node_label(&manifest.origin),
         dir.display(),
         size(*linked),

@@ -22,7 +22,7 @@ fn a_backup_of_a_running_node_is_checked_and_restored() {
     fs::write(&config, format!("data = {data:?}\n")).expect("written");
     let told = run(&["backup", &backup, "--config", &config]).with(0);
     assert!(told.out.starts_with(&format!("backup of ann in {backup}: ")), "{}", told.out);
-    let command = format!("next:  ringdove restore '{backup}' --data {data}\n");
+    let command = format!("ever lost:  ringdove restore '{backup}' --data {data}\n");
     assert!(told.out.ends_with(&command), "{}", told.out);
     let again = run(&["backup", &backup, "--data", &data, "-o", "json"]).with(2).error();
     assert_eq!(again["message"], format!("{backup} is not empty"));

@@ -116,6 +116,11 @@ fn is_down(error: &RequestError) -> bool {
         && !error.is_other_cluster()
 }
 
+/// Whether an endpoint was given up because the lookup of its name had not ended.
+fn is_slow_lookup(why: &str) -> bool {
+    why.ends_with("during the name lookup")
+}
+
 /// Opens clients with the name and the timeouts of a command line.
 #[derive(Debug, Clone)]
 pub(crate) struct Dialler {
@@ -319,6 +324,13 @@ impl From<RequestError> for CliError {
             _ => (Exit::Error, None),
         };
         let next = match &error {
+            RequestError::Unreachable { tried, .. }
+                if is_down(&error) && tried.iter().any(|it| is_slow_lookup(&it.why)) =>
+            {
+                "a name server may be down, and the next is asked only after 5 s: \
+                 add --timeout 15s, or name the node by its IP address"
+                    .to_owned()
+            }
             // Without its usual flags, `start` would found an empty cluster beside the real one.
             error if is_down(error) => {
                 "name a running node with --endpoint HOST:PORT, or start this one again as before; \
@@ -372,6 +384,16 @@ mod tests {
         assert_eq!(error.exit, Exit::Unreachable);
         assert!(error.next.ends_with(&format!("add --endpoint {}", node.addr())), "{}", error.next);
         node.stop();
+    }
+
+    #[test]
+    fn only_a_slow_lookup_is_blamed_on_the_name_server() {
+        use ringdove_io::dial::{DialDeadline, DialError, DialStep};
+
+        let deadline = DialDeadline::after(Duration::from_secs(3));
+        assert!(is_slow_lookup(&deadline.missed(DialStep::Lookup).why));
+        assert!(!is_slow_lookup(&deadline.missed(DialStep::Tcp).why));
+        assert!(!is_slow_lookup(&DialError::of(DialStep::Lookup, "no such name").why));
     }
 
     #[test]

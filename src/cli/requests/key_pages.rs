@@ -190,7 +190,7 @@ impl KeyPages {
             Exit::LevelNotMet,
             format!("no answer from {}, so some keys may be missing", list(&names)),
             state,
-            "run it again when they are up, upgraded and caught up: `ringdove members` shows their states",
+            "run it again when `ringdove status` reports a healthy cluster; `ringdove doctor` says what these members lack",
         ))
     }
 }
