@@ -67,8 +67,9 @@ const TIPS: [Tip; 8] = [
     Tip {
         words: &["delete", "drop", "rm", "remove"],
         after: &["bucket"],
-        text: "to delete the keys of a bucket, use 'ringdove delete --prefix \"\" -b NAME'; to remove \
-               only its policy, use 'ringdove bucket unset NAME'",
+        text: "to delete the keys of a bucket, use \
+               'ringdove keys -b NAME -o json | ringdove delete -b NAME --lines -'; \
+               to remove only its policy, use 'ringdove bucket unset NAME'",
     },
     Tip {
         words: &["leave", "remove", "decommission", "removenode"],
@@ -251,7 +252,10 @@ mod tests {
             ("bucket ls", &["list"]),
             (
                 "bucket delete carts",
-                &[r#"ringdove delete --prefix "" -b NAME"#, "ringdove bucket unset NAME"],
+                &[
+                    "ringdove keys -b NAME -o json | ringdove delete -b NAME --lines -",
+                    "ringdove bucket unset NAME",
+                ],
             ),
             ("conflicts", &["ringdove siblings list"]),
             ("resolve cart", &["ringdove siblings resolve KEY"]),
