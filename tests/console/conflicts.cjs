@@ -12,7 +12,16 @@ test('JSON is merged exactly, and a value that is written meanwhile stays', asyn
   write('laptop', '["tea","bread"]');
   await visit('#/conflicts');
   await follow(page, 'cart');
+  await page.getByText('Saving keeps #2, and drops #1 by phone.').waitFor();
+  const primary = () => page.locator('main .primary').allTextContents();
+  assert.deepEqual([await page.locator('main button').first().textContent(), await primary()], ['Merge JSON', ['Merge JSON']]);
+  assert.deepEqual(await page.getByText(/^Drops /).allTextContents(), ['Drops #2 by laptop.', 'Drops #1 by phone.', 'Drops #1 by phone and #2 by laptop.']);
   await press(page, 'Merge JSON');
+  await page.getByLabel('New value').fill('{}');
+  await page.getByText('Saving replaces #1 by phone and #2 by laptop').waitFor();
+  assert.deepEqual(await primary(), ['Merge JSON']);
+  await press(page, 'Merge JSON');
+  assert.deepEqual(await primary(), ['Merge JSON', 'Save this value']);
   assert.deepEqual(await page.locator('mark').allTextContents(), ['"milk"', '"bread"']);
   assert.deepEqual([await page.locator('.graph g').count(), await page.locator('.graph path').count()], [3, 2]);
 
@@ -26,6 +35,19 @@ test('JSON is merged exactly, and a value that is written meanwhile stays', asyn
   assert.equal(run(['get', 'cart']).toString().replace(/\s/g, ''), '{"id":12345678901234567891,"items":["jam","tea","milk","bread"]}');
   await follow(page, 'Conflicts');
   await page.getByText('No key has conflicting values').waitFor();
+});
+
+test('a save that drops something is never the primary button', async (t) => {
+  const { page, run, visit } = await open(t);
+  for (const count of [1, 2]) run(['put', 'json', `{"count":${count}}`, '--blind']);
+  for (const value of 'abcdefg') run(['put', 'text', value, '--blind', '--writer', value]);
+  await visit('#/key/default/json');
+  await press(page, 'Merge JSON');
+  await page.getByText('The values disagree at $.count. Saving keeps the latest value there, and drops the others.').waitFor();
+  assert.deepEqual(await page.locator('main .primary').allTextContents(), ['Merge JSON']);
+  await visit('#/key/default/text');
+  await page.getByText('Saving keeps #7, and drops #1 by a, #2 by b, #3 by c, #4 by d and 2 more values.').waitFor();
+  assert.equal(await page.locator('main .primary').count(), 0);
 });
 
 test('with history a merge keeps a removal, and the timeline restores a version', async (t) => {
@@ -42,6 +64,7 @@ test('with history a merge keeps a removal, and the timeline restores a version'
   run(['put', 'cart', '["tea","<b>jam</b>","milk"]', '--context', context, '--writer', 'laptop']);
   await visit('#/conflicts');
   await follow(page, 'cart');
+  await page.getByText(/^Restoring a version drops the live values, by (laptop, phone|phone, laptop)/).waitFor();
   await press(page, 'Merge JSON');
   await checkUsable(page);
   await press(page, 'Save this value');

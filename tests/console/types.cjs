@@ -44,6 +44,24 @@ test('a map shows any names and values as text, and why a member is present', as
   await checkUsable(page);
 });
 
+test('a collection and a counter are deleted, but only after a confirmation', async (t) => {
+  const { page, run, visit, change } = await openWithWriter(t);
+  await change('set/s', { op: 'put', members: Array.from({ length: 120 }, (_, at) => ({ name: `m${at}` })) });
+  await change('counter/hits', { op: 'increment', by: 1 });
+  const keys = () => run(['keys']).toString().split('\n').filter(Boolean).sort();
+  for (const [key, before] of [['s', ['hits', 's']], ['hits', ['hits']]]) {
+    await visit(`#/key/default/${key}`);
+    await page.getByRole('heading', { name: key, exact: true }).waitFor();
+    page.once('dialog', (dialog) => dialog.dismiss());
+    await press(page, 'Delete');
+    assert.deepEqual(keys(), before);
+    page.once('dialog', (dialog) => dialog.accept());
+    await press(page, 'Delete');
+    await page.getByRole('heading', { name: 'This key has no value' }).waitFor();
+  }
+  assert.deepEqual(keys(), []);
+});
+
 test('sets and sorted sets are paged, and a member that has gone is reported', async (t) => {
   const { page, errors, visit, change } = await openWithWriter(t);
   const names = Array.from({ length: 120 }, (_, at) => `m${at}`);

@@ -22,7 +22,8 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {{bucket: string, key?: string, key_base64?: string, siblings: number, data_types?: string[]}} Listed
  * @typedef {{replicas_done: number, replicas_total: number, bytes_percent: number | null, text: string}} Rebalancing
  * @typedef {{health: 'healthy' | 'degraded' | 'unavailable', node: string, waiting: string, sentences: string[], moves: string[], missing: string[],
- *   keys: number, bytes: number, conflicts: number, conflicts_final?: boolean, hints_pending: number, progress?: {rebalancing: Rebalancing | null}}} Status
+ *   keys: number, bytes: number, conflicts: number, conflicts_final?: boolean, hints_pending: number, partitions: number, partitions_unavailable: number,
+ *   progress?: {rebalancing: Rebalancing | null}}} Status
  * @typedef {{id: string, number: number, name: string, zone: string, state: string, note: string, share_percent: string, leader: boolean, me: boolean, latency?: {ms: number, slow: boolean}}} Member
  * @typedef {{epoch: number, paused: boolean, partitions: {first: number, slots: number, owners: string[], goal: string[], change: string}[]}} Ring
  * @typedef {{bucket: string, read_level: string, write_level: string, strict: boolean, local: boolean, available: boolean, ttl_ms: number | null,
@@ -48,11 +49,11 @@ const problem = ({ code, message, hint }) =>
 /** @type {(path: string, options?: RequestInit & {headers?: Record<string, string>}) => Promise<Response>} */
 async function request(path, options = {}) {
   const headers = {
-    ...options.headers,
     // Behind a proxy, this shows the node that the request is not from a page of another site.
     'x-requested-with': 'console',
     ...(token && { authorization: `Bearer ${token}` }),
     ...(node && { 'ringdove-node': node }),
+    ...options.headers,
   };
   const changes = options.method === 'PUT' || options.method === 'DELETE' || /^v1\/(apply|map\/|history\/)/.test(path) && options.method === 'POST';
   const doubt = changes ? ' The change may have taken effect.' : '';
@@ -188,6 +189,12 @@ const contextsOf = (seen) => [seen.context, ...seen.further ?? []];
 export const remove = (key, seen, level) => removeCovered(key, contextsOf(seen), level);
 
 /**
+ * Deletes whatever the replicas have now. A counter or a collection has no context to limit that.
+ * @type {(key: Key, level?: string) => Promise<unknown>}
+ */
+export const removeAll = (key, level) => request(`v1/kv/${pathOf(key)}${level ? `?w=${level}` : ''}`, { method: 'DELETE' });
+
+/**
  * Gives the values that `seen` has a new TTL. An empty one means that they never expire.
  * @type {(key: Key, seen: Read, ttl: string, level: string) => Promise<void>}
  */
@@ -198,8 +205,8 @@ export async function renew(key, seen, ttl, level) {
   }
 }
 
-/** @param {string} path */
-const get = async (path) => (await request(`v1/${path}`)).json();
+/** @type {(path: string, from?: string) => Promise<any>} `from` is a node of the demo other than the viewed one */
+const get = async (path, from) => (await request(`v1/${path}`, { headers: from ? { 'ringdove-node': from } : {} })).json();
 /** @type {(key: Key) => Promise<{type: 'value' | 'counter' | 'map' | 'set' | 'sorted' | 'list', expires_at?: string}>} */
 export const typeOf = (key) => get(`type/${pathOf(key)}`);
 /** @type {(type: string, key: Key, query: Record<string, string>) => Promise<{members: Item[], next: string, count: number, short?: boolean}>} */
@@ -217,10 +224,10 @@ export const versions = (key, query) => get(`history/${pathOf(key)}?${new URLSea
  * @type {(key: Key, times: {to: string, until: string}) => Promise<{outcome: string, has_expired: boolean}>}
  */
 export const revert = async (key, times) => (await request(`v1/history/${pathOf(key)}?${new URLSearchParams(times)}`, { method: 'POST' })).json();
-/** @type {() => Promise<Status>} */
-export const status = () => get('status');
-/** @type {() => Promise<Member[]>} */
-export const members = () => get('members');
+/** @type {(from?: string) => Promise<Status>} */
+export const status = (from) => get('status', from);
+/** @type {(from?: string) => Promise<Member[]>} */
+export const members = (from) => get('members', from);
 /** @type {() => Promise<MemberFigures[]>} */
 export const nodes = () => get('nodes');
 /** @type {() => Promise<Ring>} */

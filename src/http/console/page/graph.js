@@ -3,6 +3,8 @@
 import { html, svg } from './dom.js';
 
 const [HEIGHT, GAP_X, GAP_Y] = [76, 14, 44];
+/** What the page and the card take of a phone's width. */
+const MARGINS = 50;
 /** The width of a character of the boxes' font. */
 const CHARACTER = 7.3;
 
@@ -10,6 +12,12 @@ const CHARACTER = 7.3;
 
 /** @type {(text: string, most: number) => string} */
 const shortened = (text, most) => (text.length > most ? `${text.slice(0, most - 1)}…` : text);
+
+/**
+ * Keeps a sibling's label and the end of its value, because siblings tend to begin alike.
+ * @type {(text: string, most: number) => string}
+ */
+const ending = (text, most) => (text.length > most ? `${text.slice(0, 3)}…${text.slice(4 - most)}` : text);
 
 /**
  * @param {import('./api.js').Write[]} writes in causal order, as `explain` gives them
@@ -39,7 +47,8 @@ export function graph(writes, ancestor) {
     place(dot, live, [`${label}  ${value ?? '(binary)'}`, `by ${written_by} via ${via}`, when], seen);
   }
   // On a phone, two siblings still fit side by side.
-  const width = innerWidth < 640 ? 160 : 270;
+  const width = Math.min(Math.floor((innerWidth - MARGINS - GAP_X) / 2), 270);
+  const isNarrow = width < 270;
   const columns = Math.max(...rows);
   /** @type {(box: Box) => [number, number]} */
   const corner = ({ row, column }) => [(column + (columns - rows[row]) / 2) * (width + GAP_X) + 1, row * (HEIGHT + GAP_Y) + 1];
@@ -52,7 +61,8 @@ export function graph(writes, ancestor) {
   const drawn = all.map((box) => svg('g', { class: box.live ? 'live' : '', transform: `translate(${corner(box)})` },
     svg('title', {}, box.lines.join('\n')),
     svg('rect', { width, height: HEIGHT, rx: 8 }),
-    ...box.lines.map((line, at) => svg('text', { x: 12, y: 23 + at * 20, class: at ? '' : 'head' }, shortened(line, Math.floor((width - 20) / CHARACTER))))));
+    ...box.lines.map((line, at) => svg('text', { x: 12, y: 23 + at * 20, class: at ? '' : 'head' },
+      (isNarrow && box.live && !at ? ending : shortened)(line, Math.floor((width - 20) / CHARACTER))))));
   const size = { width: columns * (width + GAP_X) - GAP_X + 2, height: rows.length * (HEIGHT + GAP_Y) - GAP_Y + 2 };
   const label = 'The causal graph. The sentences below it say the same.';
   return html('div', { class: 'card graph', tabindex: 0 }, svg('svg', { ...size, role: 'img', 'aria-label': label }, ...edges, ...drawn));

@@ -1,7 +1,8 @@
 // One key: its values, why they conflict, and the ways to replace or delete them.
 //
 // Invariant: a write carries the context of the read that is on the screen, so it replaces no value
-// that the user has not seen.
+// that the user has not seen. In a conflict, the page says which values a save drops before it is made,
+// and only a merge is ever the primary button.
 
 import * as api from './api.js';
 import { bytesOf, keyText } from './bytes.js';
@@ -17,6 +18,8 @@ import { typed } from './typed.js';
 const EDITED_MAX = 1_000_000;
 /** How much of an ancestor is shown, in characters. */
 const ANCESTOR_SHOWN_MAX = 20_000;
+/** How many of the values that a save drops are named. */
+const NAMED_MAX = 4;
 const VALUE_BYTES_MAX = 8 << 20;
 
 /**
@@ -25,38 +28,84 @@ const VALUE_BYTES_MAX = 8 << 20;
  */
 const lastExpiry = (values) => (values.every((value) => value.expires_at) ? values.map((value) => value.expires_at).sort().at(-1) : undefined);
 
-/** @type {(read: api.Read, ancestor: api.Ancestor | undefined, save: (text: string) => void) => HTMLElement} */
+/**
+ * Names the values that a save drops, which are all but the one at `kept`.
+ * @type {(values: api.Value[], kept?: number) => string}
+ */
+function dropped(values, kept) {
+  const names = values.flatMap(({ written_by }, at) => (at === kept ? [] : `#${at + 1} by ${written_by}`));
+  // Each of many siblings has such a list.
+  return new Intl.ListFormat('en-GB').format(names.length > NAMED_MAX + 1 ? [...names.slice(0, NAMED_MAX), `${names.length - NAMED_MAX} more values`] : names);
+}
+
+/**
+ * Merges JSON values. `isComplete` means that the merge has the changes of all writers.
+ * @type {(documents: unknown[], ancestor: api.Ancestor | undefined) => {text: string, isComplete: boolean, remark: string}}
+ */
+function merged(documents, ancestor) {
+  if (ancestor?.merged !== undefined) {
+    const remark = 'Merged with the common ancestor: the changes of all writers are kept, and what one removed stays removed.';
+    return { text: format(parse(ancestor.merged)), isComplete: true, remark };
+  }
+  /** @type {string[]} */
+  const disputed = [];
+  const text = format(merge(documents, disputed));
+  const remark = disputed.length
+    ? `The values disagree at ${disputed.join(', ')}. Saving keeps the latest value there, and drops the others.`
+    : 'Merged: every field and list element of every value is kept, also one that a writer had removed.';
+  return { text, isComplete: !disputed.length, remark };
+}
+
+/**
+ * The text editor, and in a conflict the offer to fill it with a merge.
+ * @type {(read: api.Read, ancestor: api.Ancestor | undefined, save: (text: string) => void) => {form: HTMLElement, offer?: HTMLElement}}
+ */
 function editor({ values }, ancestor, save) {
   // A text area turns every carriage return into a line feed.
   const texts = values.map(({ value }) => (value !== undefined && value.length <= EDITED_MAX && !value.includes('\r') ? value : undefined));
   if (texts.includes(undefined)) {
-    return html('p', { class: 'quiet' }, 'Values that are binary, very long or have carriage returns cannot be edited here, but a file can replace them.');
+    return { form: html('p', { class: 'quiet' }, 'Values that are binary, very long or have carriage returns cannot be edited here, but a file can replace them.') };
   }
   const area = html('textarea', { rows: 6, spellcheck: 'false', 'aria-label': 'New value' }, texts.at(-1));
-  const [remark, documents] = [html('div'), texts.map(parse)];
-  const mergeAll = () => {
-    if (ancestor?.merged !== undefined) {
-      area.value = format(parse(ancestor.merged));
-      return remark.replaceChildren(notice('good', 'Merged with the common ancestor: the changes of all writers are kept, and what one removed stays removed.'));
-    }
-    if (ancestor?.conflicts.length) return remark.replaceChildren(notice('warn', `The writers have changed the same parts differently, so edit the value by hand. ${ancestor.conflicts.join('; ')}`));
-    /** @type {string[]} */
-    const disputed = [];
-    area.value = format(merge(documents, disputed));
-    remark.replaceChildren(disputed.length
-      ? notice('warn', `The values disagree at ${disputed.join(', ')}. The latest that has it was taken; check it before you save.`)
-      : notice('good', 'Merged: every field and list element of every value is kept, also one that a writer had removed.'));
+  const [remark, saveButton] = [html('p', { role: 'status' }), button('Save this value', () => save(area.value), 'primary')];
+  const form = html('div', {}, area, values.length > 1 && remark, html('div', { class: 'row' }, saveButton));
+  if (values.length < 2) return { form };
+
+  /** @type {ReturnType<typeof merged> | undefined} */
+  let result;
+  const describe = () => {
+    const kept = texts.lastIndexOf(area.value);
+    const shown = result?.text === area.value ? result : undefined;
+    const loss = kept < 0 ? `Saving replaces ${dropped(values)}, and drops whatever this text lacks of them.` : `Saving keeps #${kept + 1}, and drops ${dropped(values, kept)}.`;
+    remark.textContent = shown?.remark ?? loss;
+    remark.className = `notice ${shown?.isComplete ? 'good' : 'warn'}`;
+    saveButton.className = shown?.isComplete ? 'primary' : '';
   };
-  return html('div', {}, area, remark, html('div', { class: 'row' },
-    values.length > 1 && !documents.includes(undefined) && button('Merge JSON', mergeAll),
-    button('Save this value', () => save(area.value), 'primary')));
+  area.addEventListener('input', describe);
+  describe();
+
+  const documents = texts.map(parse);
+  if (documents.includes(undefined)) return { form, offer: html('p', {}, 'Only JSON is merged automatically. To keep something of each value, combine them in the editor below.') };
+  if (ancestor?.conflicts.length) {
+    return { form, offer: notice('warn', `The writers have changed the same parts differently, so combine the values in the editor below. ${ancestor.conflicts.join('; ')}`) };
+  }
+  const mergeAll = () => {
+    result = merged(documents, ancestor);
+    area.value = result.text;
+    area.rows = Math.min(result.text.split('\n').length + 1, 16);
+    describe();
+    form.scrollIntoView({ block: 'nearest' });
+    (result.isComplete ? saveButton : area).focus();
+  };
+  return { form, offer: html('p', { class: 'row' }, button('Merge JSON', mergeAll, 'primary'), 'Combines the values into one, which you can check before you save it.') };
 }
 
-/** @type {(save: (file: File) => void) => HTMLElement} */
-function upload(save) {
+/** @type {(values: api.Value[], save: (file: File) => void) => HTMLElement} */
+function upload(values, save) {
   const input = html('input', { type: 'file', required: '', 'aria-label': 'File to upload' });
   input.addEventListener('change', () => input.setCustomValidity((input.files?.[0]?.size ?? 0) > VALUE_BYTES_MAX ? 'A value may have at most 8 MiB.' : ''));
-  return html('div', { class: 'row' }, input, button('Save this file', () => input.reportValidity() && input.files && save(input.files[0])));
+  return html('div', { class: 'row' }, input, button('Save this file', () => input.reportValidity() && input.files && save(input.files[0])),
+    values.length > 1 && html('span', { class: 'quiet' }, `Drops ${dropped(values)}.`));
 }
 
 /** @type {(ancestor: api.Ancestor, values: api.Value[]) => HTMLElement} */
@@ -92,13 +141,13 @@ const readPlain = (key) => api.read(key).then(
  */
 export async function showKey(view, key, rights, written) {
   const canWrite = rights.role !== 'read';
-  const showRestored = (/** @type {HTMLElement} */ note) => showKey(view, key, rights).then(() => {
+  const showChanged = (/** @type {HTMLElement} */ note) => showKey(view, key, rights).then(() => {
     view.querySelector('.about')?.after(note);
     view.querySelector('h1')?.focus();
   });
   // Without a quorum there is still a history to show.
   const [read, explanation, ring, members, versions] =
-    await Promise.all([readPlain(key).catch(failure), api.explain(key), api.ring(), api.members(), timeline(key, rights, showRestored)]);
+    await Promise.all([readPlain(key).catch(failure), api.explain(key), api.ring(), api.members(), timeline(key, rights, showChanged)]);
   const { slot, owners, missing, reasons, outlook } = explanation;
   const top = [
     html('div', { class: 'about' },
@@ -106,7 +155,7 @@ export async function showKey(view, key, rights, written) {
       drawRing(ring, members, slot)),
     missing.length > 0 && notice('warn', `No answer from ${missing.join(', ')}. Values that only they have are not shown.`),
   ];
-  if (!read) return view.replaceChildren(html('div', {}, ...top, written !== undefined && notice('good', 'Saved.'), await typed(key).catch(failure), versions));
+  if (!read) return view.replaceChildren(html('div', {}, ...top, written !== undefined && notice('good', 'Saved.'), await typed(key, canWrite && (() => showChanged(notice('good', 'Deleted.')))).catch(failure), versions));
   const history = explanation.values.length > 0 && html('section', {}, html('h2', {}, 'History'), graph(explanation.values, explanation.ancestor),
     html('ul', {}, ...[...reasons, ...outlook].map((sentence) => html('li', {}, sentence))));
   if (read instanceof HTMLElement) return view.replaceChildren(html('div', {}, ...top, written !== undefined && notice('good', 'Saved.'), read, history));
@@ -140,21 +189,25 @@ export async function showKey(view, key, rights, written) {
   /** @type {(ttl: string) => Promise<void>} */
   const renew = (ttl) => submit(() => api.renew(key, read, ttl, level.value).then(() => undefined));
   const remove = () => confirm(`Delete the ${counted(values.length, 'value')} shown here?`) && submit(() => api.remove(key, read, level.value).then(() => undefined));
+  /** @type {(value: api.Value, at: number) => HTMLElement} */
+  const keep = (value, at) => html('div', { class: 'row keep' },
+    button('Keep this value', () => save(bytesOf(value.value, value.value_base64), [value])), html('span', { class: 'quiet' }, `Drops ${dropped(values, at)}.`));
+  const { form, offer } = editor(read, ancestor, (text) => save(bytesOf(text), values));
   page.append(html('div', {}, ...top,
     written !== undefined && outcome(read, written),
     read.short && notice('warn', 'Fewer replicas answered than the read level needs, so newer values may be missing.'),
     history,
     ancestor && changesSince(ancestor, values),
-    siblings(values.length ? counted(values.length + omitted, 'value') : 'This key has no value', values,
-      (value) => canWrite && values.length > 1 && button('Keep this value', () => save(bytesOf(value.value, value.value_base64), [value]))),
+    siblings(values.length ? counted(values.length + omitted, 'value') : 'This key has no value', values, canWrite && offer,
+      (value, at) => canWrite && values.length > 1 && keep(value, at)),
     omitted > 0 && notice('warn', `Too large to be read with the others: ${counted(omitted, 'value')}. A write here does not replace them.`),
     canWrite && html('section', {},
       html('h2', {}, values.length > 1 ? 'Replace them by one value' : 'Write'),
       html('div', { class: 'row' }, html('label', {}, 'Write level ', level), html('label', {}, 'TTL ', ttl),
         values.length > 0 && button('Change only the TTL', () => (ttl.value.trim() ? renew(ttl.value.trim()) : ttl.focus())),
         values.some((value) => value.expires_at) && button('Remove the TTL', () => renew(''))),
-      editor(read, ancestor, (text) => save(bytesOf(text), values)),
-      upload((file) => submit(async () => write(new Uint8Array(await file.arrayBuffer()), values))),
+      form,
+      upload(values, (file) => submit(async () => write(new Uint8Array(await file.arrayBuffer()), values))),
       values.length > 0 && button('Delete', remove, 'danger')),
     problem,
     versions));

@@ -59,9 +59,10 @@ function picture(bytes) {
 /**
  * @param {string} title
  * @param {Value[]} values
- * @param {(value: Value) => import('./dom.js').Child} action
+ * @param {import('./dom.js').Child} offer comes before the values and their actions
+ * @param {(value: Value, at: number) => import('./dom.js').Child} action
  */
-export function siblings(title, values, action) {
+export function siblings(title, values, offer, action) {
   const bytes = values.map(({ value, value_base64 }) => bytesOf(value, value_base64));
   const format = html('select', {}, ...['automatic', 'text', 'JSON', 'image', 'hex'].map((name) => html('option', {}, name)));
   const cards = html('div', { class: 'siblings' });
@@ -80,10 +81,10 @@ export function siblings(title, values, action) {
         html('div', { class: 'quiet' }, facts.filter(Boolean).join(' · ')),
         isImage ? picture(bytes[at]) : parts.length > 0 && text,
         remark && html('p', { class: 'quiet' }, remark),
-        action(value));
+        action(value, at));
     }));
   };
   format.addEventListener('change', draw);
   draw();
-  return html('section', {}, html('div', { class: 'about' }, html('h2', {}, title), values.length > 0 && html('label', { class: 'quiet' }, 'Show as ', format)), cards);
+  return html('section', {}, html('div', { class: 'about' }, html('h2', {}, title), values.length > 0 && html('label', { class: 'quiet' }, 'Show as ', format)), offer, cards);
 }

@@ -91,7 +91,9 @@ export async function timeline(key, rights, onRestored) {
     versions.push(...page.versions);
     const row = (/** @type {api.Version} */ version, /** @type {number} */ at) =>
       [moment(version.written_at), version.written_by, change(version, versions.slice(at + 1)), html('span', {}, version.live && 'live ', action(at, page.readable_from))];
+    const writers = versions.filter(({ live, change, data_type }) => live && change === 'put' && !data_type).map(({ written_by }) => written_by);
     section.replaceChildren(html('div', {}, html('h2', {}, 'Timeline'),
+      canWrite && writers.length > 1 && html('p', { class: 'quiet' }, `Restoring a version drops the live values, by ${writers.join(', ')}, unless the key had them at that time.`),
       versions.length ? table(['Time', 'Writer', 'Change', 'State'], versions.map(row)) : html('p', { class: 'quiet' }, 'This key has no versions.'),
       page.next && html('p', {}, button('Older versions', () => attempt(() => load(page.next))))), problem);
   };

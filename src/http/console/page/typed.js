@@ -91,10 +91,34 @@ async function collection(key, type) {
   return section;
 }
 
-/** @type {(key: api.Key) => Promise<HTMLElement>} */
-export async function typed(key) {
+/** @type {(key: api.Key, question: string, onDeleted: () => Promise<void>) => HTMLElement} */
+function deletion(key, question, onDeleted) {
+  const [element, problem] = [html('div'), html('div')];
+  const remove = async () => {
+    if (!confirm(question)) return;
+    // A second click would also delete what was written after the first.
+    element.inert = true;
+    // An error in showing the result must not look like a failed delete.
+    await api.removeAll(key).then(
+      () => onDeleted().catch((error) => problem.replaceChildren(notice('good', 'Deleted.'), failure(error))),
+      (error) => problem.replaceChildren(failure(error)));
+    element.inert = false;
+  };
+  element.append(button('Delete', remove, 'danger'), problem);
+  return element;
+}
+
+/**
+ * @param {api.Key} key
+ * @param {false | (() => Promise<void>)} onDeleted shows the key anew; `false` if the user may not delete it
+ */
+export async function typed(key, onDeleted) {
   const { type, expires_at } = await api.typeOf(key);
   if (type === 'value') throw new Error('The key was replaced by a value just now. Reload the page to see it.');
+  const question = type === 'counter'
+    ? 'Delete this counter, including increments since this page was loaded?'
+    : `Delete this ${COLLECTIONS[type][0].toLowerCase()} with all its contents, including those that this page does not show?`;
   return html('div', {}, await (type === 'counter' ? counter(key) : collection(key, type)),
-    html('p', { class: 'quiet' }, `${key.bucket.startsWith('serial:') ? 'The writes to this key take effect one after the other.' : 'Concurrent writes to this key merge by themselves.'}${expires_at ? ` It expires ${moment(expires_at)}.` : ''}`));
+    html('p', { class: 'quiet' }, `${key.bucket.startsWith('serial:') ? 'The writes to this key take effect one after the other.' : 'Concurrent writes to this key merge by themselves.'}${expires_at ? ` It expires ${moment(expires_at)}.` : ''}`),
+    onDeleted && deletion(key, question, onDeleted));
 }
