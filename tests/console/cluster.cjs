@@ -98,6 +98,17 @@ test('members are weighted, moved, replaced and removed, and a stale plan is ref
   assert.equal(member('dan'), undefined);
 });
 
+test('the plots go on while another view is shown', async (t) => {
+  const { page, visit } = await open(t);
+  await visit();
+  const line = page.getByRole('region', { name: 'Hints' }).locator('path');
+  await line.waitFor({ state: 'attached' });
+  await follow(page, 'Keys');
+  for (let samples = 0; samples < 3; samples += 1) await page.waitForResponse('**/v1/nodes');
+  await follow(page, 'Cluster');
+  assert.ok((await line.getAttribute('d')).match(/[ML]/g).length >= 4);
+});
+
 test('keys are paged and searched, and a delete spares a value that it has not shown', async (t) => {
   const { page, run, visit } = await open(t);
   run(['put', '--lines', '-', '--bucket', 'many'], Array.from({ length: 150 }, (_, at) => `k${at}\tv\n`).join(''));

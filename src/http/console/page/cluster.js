@@ -1,7 +1,7 @@
 // The health of the cluster, its ring, its members and its problems, as the answering node sees them.
 
 import * as api from './api.js';
-import { counted, heading, html, notice, sentence, size, table, watch } from './dom.js';
+import { REFRESH_MS, counted, heading, html, notice, sentence, size, table, watch } from './dom.js';
 import { plots, record } from './plots.js';
 import { drawRing, swatch } from './ring.js';
 
@@ -48,7 +48,7 @@ function memberTable(members, nodes, findings) {
   };
   return table(['Zone', 'Member', 'State', 'Share', 'Keys', 'Disk', 'Latency'], members.toSorted(byZoneAndName).map((member) => [
     member.zone || '–',
-    html('span', {}, swatch(member), member.name, html('div', { class: 'quiet' }, [member.leader && 'leader', member.me && 'this node'].filter(Boolean).join(', '))),
+    html('span', {}, swatch(member), member.name, html('div', { class: 'quiet' }, [member.leader && 'coordinates ring changes', member.me && 'this node'].filter(Boolean).join(', '))),
     html('span', {}, badge(member),
       html('div', { class: 'quiet' }, [STATES[member.state[1]], member.note].filter(Boolean).join(' · '))),
     `${member.share_percent}\u00a0%`,
@@ -57,19 +57,63 @@ function memberTable(members, nodes, findings) {
   ]));
 }
 
+/**
+ * The node calls a member down when it gets no heartbeats, but that member may only be cut off.
+ * @type {(text: string) => string}
+ */
+const cautious = (text) => text.replace(/ is down\.$/, ' is unreachable: it is down or cut off.').replace('down nodes', 'unreachable nodes');
+
+/**
+ * The health. If unreachable members leave partitions without a quorum, it begins with what still works.
+ * @type {(status: api.Status, findings: api.Finding[], policies: api.Policy[]) => HTMLElement}
+ */
+function banner({ health, waiting, missing, sentences: [headline = ''], partitions, partitions_unavailable: lacking }, findings, policies) {
+  /** @type {(tone: string, text: string) => HTMLElement} */
+  const say = (tone, text) => html('p', { class: `notice ${tone}`, role: 'status' }, ...sentence(text));
+  // With a stalled member, even requests that need no quorum may time out.
+  const isCutOff = lacking > 0 && missing.length > 0 && !findings.some(({ code }) => STALLS.includes(code));
+  if (waiting || !isCutOff) return say(TONES[health], waiting || cautious(headline));
+  const available = policies.filter((policy) => policy.available).map(({ bucket }) => `\`${bucket}\``);
+  const [local] = /Local requests .* for every key\./.exec(headline) ?? [];
+  return say(lacking < partitions || available.length || local ? 'warn' : 'bad', [
+    lacking < partitions ? `Partly available: ${partitions - lacking} of ${partitions} partitions have a quorum of replicas.` : 'No partition has a quorum of replicas.',
+    available.length > 0 && `Reads and writes go on without a quorum in the available bucket${available.length > 1 ? 's' : ''} ${available.join(', ')}.`,
+    local,
+    `${available.length ? 'In other buckets, a' : 'A'} key without a quorum can be read at level \`one\` or with \`--available\`, if one of its replicas is reachable.`,
+  ].filter(Boolean).join(' '));
+}
+
+/** @type {HTMLElement | undefined} The view of the latest visit. */
+let latest;
+
+/** Takes the samples of the plots while another view is shown. */
+async function recordMeanwhile() {
+  // A failure leaves a gap in the plots, and the other view reports its own errors.
+  if (!latest?.isConnected && !document.hidden) await api.nodes().then(record, () => {});
+  setTimeout(recordMeanwhile, REFRESH_MS);
+}
+
 /** @param {HTMLElement} view */
 export async function showCluster(view) {
+  if (!latest) setTimeout(recordMeanwhile, REFRESH_MS);
+  latest = view;
   view.append(heading('Cluster'));
-  await watch(view, () => Promise.all([api.status(), api.members(), api.ring(), api.doctor(), api.nodes()]), ([status, members, ring, findings, nodes]) => {
+  const load = async () => {
+    const loaded = await Promise.all([api.status(), api.members(), api.ring(), api.doctor(), api.nodes()]);
+    // A token for some buckets may not read the policies.
+    const policies = loaded[0].partitions_unavailable > 0 ? await api.policies().catch(() => []) : [];
+    return { loaded, policies };
+  };
+  await watch(view, load, ({ loaded: [status, members, ring, findings, nodes], policies }) => {
     record(nodes);
-    const { health, sentences, waiting, missing, node } = status;
+    const { missing, node } = status;
     const facts = [counted(status.keys, 'key'), size(status.bytes)];
     const silent = members.filter(({ id, state }) => state[0] === 'U' && !nodes.find((it) => it.id === id)?.figures);
     return [
       html('p', { class: 'quiet' }, `${facts.join(' · ')} · `, html('a', { href: '#/conflicts' }, counted(status.conflicts, 'conflict')),
         status.conflicts_final === false && ' so far (not final)', ` · as seen from ${node}`),
       html('div', {},
-        html('p', { class: `notice ${TONES[health]}`, role: 'status' }, ...sentence(waiting || sentences[0] || '')),
+        banner(status, findings, policies),
         missing.length > 0 && notice('warn', `This is the view from ${node}, which gets no answer from ${missing.join(', ')}. They may be down or stalled, or may be serving on the other side of a split. The figures leave out what only they have.`),
         rebalancing(status)),
       plots(),
@@ -77,7 +121,8 @@ export async function showCluster(view) {
       html('p', { class: 'quiet' }, silent.length > 0 && `The plots leave out ${silent.map(({ name }) => name).join(', ')}. A member sends no figures if it answers late, has no HTTP front, or runs an earlier release.`),
       html('h2', {}, 'Problems'),
       findings.every(({ grade }) => grade === 'fine') && html('p', { class: 'card' }, 'Nothing needs attention.'),
-      ...findings.map(({ grade, what, next }) => html('div', { class: TONES[grade] ? `notice ${TONES[grade]}` : 'notice quiet' }, ...sentence(what), html('div', { class: 'next' }, ...sentence(next)))),
+      ...findings.map(({ grade, what, next }) => html('div', { class: TONES[grade] ? `notice ${TONES[grade]}` : 'notice quiet' }, ...sentence(cautious(what)),
+        html('div', { class: 'next' }, what.endsWith(' is down.') && 'If it runs, check the network. Otherwise: ', ...sentence(next)))),
     ];
   });
 }

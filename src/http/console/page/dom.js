@@ -86,7 +86,7 @@ export function update(element, ...children) {
   }
 }
 
-const REFRESH_MS = 2_000;
+export const REFRESH_MS = 2_000;
 
 /**
  * Appends content that is refreshed for as long as the view is shown. After an error the last

@@ -69,10 +69,10 @@ function plot(title, unit, ...series) {
   const span = Math.max(last.time - samples[0].time, WINDOW_MS / 6);
   const lines = series.map(([field], number) => svg('path', {
     class: `series${number}`,
-    d: samples.map((sample, at) => {
-      const [value, before] = [sample[field], samples[at - 1]];
-      if (value === undefined) return '';
-      const isJoined = before?.[field] !== undefined && sample.time - before.time < GAP_MS;
+    // A single sample lacks its rates when the demo's view moves to the other side of a split.
+    d: samples.filter((sample) => sample[field] !== undefined).map((sample, at, known) => {
+      const value = sample[field] ?? 0;
+      const isJoined = at > 0 && sample.time - known[at - 1].time < GAP_MS;
       const [x, y] = [WIDTH * (1 - (last.time - sample.time) / span), HEIGHT * (1 - value / (peak || 1))];
       // A line of no length still shows as a dot.
       return `${isJoined ? 'L' : 'M'}${x.toFixed(1)} ${y.toFixed(1)}h0`;
