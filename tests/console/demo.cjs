@@ -10,13 +10,17 @@ test('the story splits, writes on both sides, heals and resolves, by keyboard', 
   const { page } = await openDemo(t);
   const next = async (label) => {
     await page.keyboard.press('Enter');
-    await page.getByRole('button', { name: label }).or(page.getByRole('alert')).waitFor();
+    await page.locator('.story .primary', { hasText: label }).or(page.getByRole('alert')).waitFor();
     assert.deepEqual(await page.getByRole('alert').allTextContents(), []);
   };
   await page.getByText('Nothing needs attention').waitFor();
+  await page.getByRole('cell', { name: /coordinates ring changes/ }).waitFor();
   await page.getByRole('button', { name: 'Split the network' }).focus();
   await next('Change the cart on both sides');
   await page.getByText('view from a, which gets no answer from d, e').waitFor();
+  await page.locator('.notice.warn').getByText(/^Partly available: \d+ of \d+ partitions have a quorum.* in the available bucket carts\./).waitFor();
+  await page.getByText(/^d \(.*\) is unreachable/).waitFor();
+  assert.doesNotMatch(await page.locator('main').innerText(), /Unavailable|is down\./);
   await checkUsable(page);
   await next('Heal the network');
   assert.deepEqual(await values(page), ['tea,bread']);
@@ -32,6 +36,66 @@ test('the story splits, writes on both sides, heals and resolves, by keyboard', 
   await page.getByRole('heading', { name: 'Why tea is present' }).waitFor();
   assert.deepEqual((await rows(page, 3)).slice(3, 5).map(([, effect, writer]) => `${writer} ${effect}`).sort(), ['laptop added 2', 'phone added 1']);
   await checkUsable(page);
+});
+
+/** Presses the story's button, and waits for the step. */
+async function play(page, ...labels) {
+  for (const label of labels) {
+    await press(page, label);
+    await page.locator('.story .primary[aria-disabled=false]').waitFor();
+    assert.deepEqual(await page.locator('aside').getByRole('alert').allTextContents(), [], label);
+  }
+}
+
+const TO_THE_CONFLICT = ['Split the network', 'Change the cart on both sides', 'Heal the network'];
+
+test('on a phone, the story goes on whichever buttons are used, and starts again', async (t) => {
+  const width = 360;
+  const { page } = await openDemo(t, { viewport: { width, height: 740 } });
+  await play(page, 'Split the network');
+  await press(page, 'Heal all');
+  await press(page, 'Kill d');
+  await page.getByRole('button', { name: 'Restart d' }).waitFor();
+  await play(page, 'Change the cart on both sides');
+  assert.deepEqual(await values(page), ['tea,bread']);
+  await press(page, 'Kill b');
+  await page.getByRole('button', { name: 'Restart b' }).waitFor();
+  await play(page, 'Heal the network');
+  for (const selector of ['.siblings .card', '.graph .live']) {
+    const [left, right] = await Promise.all((await page.locator(selector).all()).map((it) => it.boundingBox()));
+    assert.ok(left.y === right.y && left.x >= 0 && right.x + right.width <= width - 16, selector);
+  }
+  assert.match((await page.locator('.graph .live .head').allTextContents()).join(), /milk.*bread/);
+  await press(page, 'Keep this value');
+  await page.getByText('The key has one value').waitFor();
+  await play(page, 'Resolve the conflict');
+  await page.getByText('Ann’s cart is as you have left it').waitFor();
+
+  await play(page, 'Start again', ...TO_THE_CONFLICT);
+  await press(page, 'Merge JSON');
+  await press(page, 'Save this value');
+  await page.getByText('The key has one value').waitFor();
+  await play(page, 'Resolve the conflict');
+  await page.getByText('Ann has tea, milk and bread').waitFor();
+  await play(page, 'See a cart that merged by itself');
+  await page.getByText('Bob has three teas').waitFor();
+});
+
+test('the story is told after the viewed node and a whole zone have left', async (t) => {
+  const { page, errors, run } = await openDemo(t);
+  const { nodes } = await (await page.request.get(new URL('/demo', page.url()).href)).json();
+  await page.getByText('Nothing needs attention').waitFor();
+  for (const name of ['a', 'd']) run(['apply', 'leave', name, '--wait', '2m', '--endpoint', nodes[1].address]);
+  await press(page, 'Add node in east');
+  await page.getByRole('button', { name: 'Kill f' }).waitFor();
+  run(['resume', '--wait', '2m', '--endpoint', nodes[1].address]);
+  run(['apply', 'leave', 'e', '--wait', '2m', '--endpoint', nodes[1].address]);
+  await play(page, ...TO_THE_CONFLICT);
+  assert.deepEqual(await values(page), ['tea,jam,milk', 'tea,bread']);
+  await play(page, 'Resolve the conflict', 'See a cart that merged by itself');
+  await page.getByText('Bob has three teas').waitFor();
+  // A node that has left has no ring to show.
+  for (const error of errors.splice(0)) assert.match(error, /status of 503/);
 });
 
 test('nodes are loaded, slowed, killed, restarted and added, and links are cut', async (t) => {

@@ -86,10 +86,11 @@ async function open(t, { secret = false, proxy = false } = {}) {
 
 /** Starts `ringdove demo --web`, and opens its page. */
 async function openDemo(t, options) {
-  const { address } = await workspace(t).serve(['demo', '--web', '--listen', '127.0.0.1:0']);
+  const { run, serve } = workspace(t);
+  const { address } = await serve(['demo', '--web', '--listen', '127.0.0.1:0']);
   const opened = await browse(t, options);
   await opened.page.goto(address);
-  return opened;
+  return { ...opened, run };
 }
 
 /** Checks the view by the rules of WCAG that a program can test, in light and dark, and that it fits 400 pixels. */

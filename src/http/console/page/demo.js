@@ -3,7 +3,7 @@
 import * as api from './api.js';
 import { button, failure, html, svg, update, watch } from './dom.js';
 import { show } from './main.js';
-import { ENDING, STEPS } from './story.js';
+import { STEPS, ending } from './story.js';
 
 /** From left to right. */
 const ZONES = ['west', 'east'];
@@ -24,7 +24,7 @@ function use(node) {
   api.useNode(node);
 }
 
-/** @param {object} action */
+/** @param {object} [action] */
 async function act(action) {
   state = await api.demo(action);
   update(controls, ...drawControls());
@@ -39,11 +39,21 @@ async function attempt(work) {
 
 /** @param {boolean} [isBusy] */
 function drawStory(isBusy = false) {
-  const { label = 'Start again', text = ENDING } = STEPS[step] ?? {};
+  const { label = 'Start again', text = ending() } = STEPS[step] ?? {};
   const next = button(isBusy ? 'Waiting for the nodes …' : label, advance, 'primary');
   // A disabled button would lose the keyboard's focus.
   next.ariaDisabled = String(isBusy);
-  update(story, html('h2', {}, step < STEPS.length ? `A cart in a split · step ${step + 1} of ${STEPS.length}` : 'A cart in a split'), html('p', { role: 'status' }, text), next);
+  const again = !isBusy && step > 0 && step < STEPS.length && button('Start again', restart);
+  update(story, html('h2', {}, step < STEPS.length ? `A cart in a split · step ${step + 1} of ${STEPS.length}` : 'A cart in a split'), html('p', { role: 'status' }, text), next, again);
+  // A step relies on the nodes and the view that it has chosen.
+  section.inert = isBusy;
+}
+
+function restart() {
+  step = 0;
+  problem.replaceChildren();
+  drawStory();
+  story.querySelector('button')?.focus({ preventScroll: true });
 }
 
 async function advance() {

@@ -1,5 +1,8 @@
 // The demo's guided story: two carts are changed on both sides of a split, and nothing is lost.
 // Ann's is a value, whose siblings must be merged. Bob's is a map, which merges by itself.
+//
+// Invariant: the visitor may use any other button between two steps. So each step first brings the
+// nodes into the state that it needs, and the texts claim only what a step has seen.
 
 import * as api from './api.js';
 import { bytesOf } from './bytes.js';
@@ -7,16 +10,19 @@ import { keyAddress } from './conflicts.js';
 
 const CART = { bucket: 'carts', key: bytesOf('ann') };
 const MAP_CART = { bucket: 'carts', key: bytesOf('bob') };
+const ZONES = ['east', 'west'];
 const PATIENCE_MS = 60_000;
 const POLL_MS = 250;
 
 /**
- * @typedef {{act: (action: object) => Promise<api.DemoState>, use: (node: string) => void}} Controls
- * @typedef {{label: string, text: string, run: (controls: Controls) => Promise<string>}} Step `run` returns the address of the view that shows its result
+ * @typedef {{act: (action?: object) => Promise<api.DemoState>, use: (node: string) => void}} Controls
+ * @typedef {{label: string, readonly text: string, run: (controls: Controls) => Promise<string>}} Step `run` returns the address of the view that shows its result
  */
 
-/** @type {{east: string, west: string, seen: api.Read}} A node in each zone, and the cart as both devices have read it. */
-let cast;
+/** @type {api.Read} The cart as both devices have read it before the split. */
+let original;
+/** Whether each cart has ended as the story tells it. */
+const isAsTold = { ann: true, bob: true };
 
 /** @type {(what: string, isDone: () => Promise<boolean>) => Promise<void>} */
 async function until(what, isDone) {
@@ -28,14 +34,77 @@ async function until(what, isDone) {
 }
 
 /**
- * Heartbeats resume before the connections for data do, so both are checked.
- * @type {(controls: Controls, nodes: string[]) => Promise<void>}
+ * Restarts the killed nodes.
+ * @param {Controls} controls
  */
-async function untilWhole({ use }, nodes) {
-  for (const node of nodes) {
-    use(node);
-    await until('all members are up', async () => (await api.members()).every(({ state }) => state[0] === 'U') && !(await api.status()).missing.length);
+async function revive({ act }) {
+  for (const { name, running } of (await act()).nodes) if (!running) await act({ action: 'restart', node: name });
+}
+
+/**
+ * What each member sees. A node that has left still runs, but waits like one that has not joined yet.
+ * @param {Controls} controls
+ */
+async function views({ act }) {
+  const found = [];
+  for (const node of (await act()).nodes.filter(({ running }) => running)) {
+    const [status, members] = await Promise.all([api.status(node.name), api.members(node.name)]);
+    if (!status.waiting) found.push({ ...node, missing: status.missing, members, state: members.find(({ me }) => me)?.state });
   }
+  return found;
+}
+
+/**
+ * Heals the network, and waits until all members reach each other.
+ * @param {Controls} controls
+ */
+async function repair(controls) {
+  await controls.act({ action: 'heal' });
+  await revive(controls);
+  await until('all members are up', async () => {
+    const all = await views(controls);
+    // The viewed node may have left.
+    if (all.length) controls.use(all[0].name);
+    // Heartbeats resume before the connections for data do, so both are checked.
+    return all.length > 0 && all.every(({ members, missing }) => !missing.length && members.every(({ name, state }) => state[0] === 'U' && all.some((it) => it.name === name)));
+  });
+}
+
+/**
+ * A member of each zone. A zone whose members have all left gets a new one.
+ * @type {(controls: Controls) => Promise<string[]>}
+ */
+async function sides(controls) {
+  /** @type {string[]} */
+  const chosen = [];
+  for (const zone of ZONES) {
+    const staying = async () => (await views(controls)).filter((it) => it.zone === zone && it.state !== 'UL');
+    if (!(await staying()).length) {
+      await repair(controls);
+      await controls.act({ action: 'add', zone });
+    }
+    await until(`a member in the zone ${zone} has its data`, async () => {
+      const member = (await staying()).find(({ state }) => state === 'UN');
+      if (member) chosen.push(member.name);
+      return Boolean(member);
+    });
+  }
+  return chosen;
+}
+
+/**
+ * Splits the zones, and returns a member of each.
+ * @param {Controls} controls
+ */
+async function separate(controls) {
+  await revive(controls);
+  const chosen = await sides(controls);
+  await controls.act({ action: 'split' });
+  await until('both sides have noticed the split', async () => {
+    const all = await views(controls);
+    return all.every(({ zone, members }) => members.every(({ name, state }) => state[0] === 'D' || all.some((it) => it.name === name && it.zone === zone)));
+  });
+  return chosen;
 }
 
 /** @type {(seen: api.Read, items: string[], writer: string, level?: string) => Promise<unknown>} */
@@ -44,35 +113,34 @@ const fill = (seen, items, writer, level = '') => api.write(CART, seen, bytesOf(
 /** @type {(name: string, by: number, writer: string) => Promise<unknown>} */
 const add = (name, by, writer) => api.changeMap(MAP_CART, { op: 'increment', name, by }, writer);
 
+/**
+ * The members of Bob's cart, which the visitor may have replaced by a value. A read at `all` makes the replicas catch up with both sides.
+ * @type {() => Promise<api.Item[]>}
+ */
+const readMap = () => api.page('map', MAP_CART, { r: 'all' }).then(({ members }) => members, (error) => (error.cause === 'wrong_type' ? [] : Promise.reject(error)));
+
 /** @param {Controls} controls */
 async function split(controls) {
-  // The story must also work after the user has broken the cluster in other ways.
-  const { nodes } = await controls.act({ action: 'heal' });
-  for (const { name, running } of nodes) if (!running) await controls.act({ action: 'restart', node: name });
-  const members = await api.members();
-  const [east, west] = ['east', 'west'].map((zone) => nodes.find((node) => node.zone === zone && members.some(({ name }) => name === node.name))?.name);
-  if (!east || !west) throw new Error('The story needs a member in each zone. Add a node below.');
-  await untilWhole(controls, [west, east]);
-  await fill(await api.read(CART), ['tea', 'jam'], 'phone', 'all');
-  await api.changeMap(MAP_CART, { op: 'remove', members: ['tea', 'milk', 'bread'].map((name) => ({ name })) }, 'shop', 'all');
-  cast = { east, west, seen: await api.read(CART) };
-  await controls.act({ action: 'split' });
-  for (const [node, other] of [[west, 'east'], [east, 'west']]) {
-    controls.use(node);
-    const isBeyond = (/** @type {api.Member} */ { name }) => nodes.some((it) => it.name === name && it.zone === other);
-    await until('both sides have noticed the split', async () => (await api.members()).filter(isBeyond).every(({ state }) => state[0] === 'D'));
-  }
+  await repair(controls);
+  await fill(await api.read(CART, 'all'), ['tea', 'jam'], 'phone', 'all');
+  // The delete must see all that an earlier round has left.
+  await readMap();
+  await api.removeAll(MAP_CART, 'all');
+  original = await api.read(CART);
+  const [east] = await separate(controls);
+  controls.use(east);
   return '#/cluster';
 }
 
 /** @param {Controls} controls */
-async function change({ use }) {
-  use(cast.east);
-  await fill(cast.seen, ['tea', 'jam', 'milk'], 'phone');
+async function change(controls) {
+  const [east, west] = await separate(controls);
+  controls.use(east);
+  await fill(original, ['tea', 'jam', 'milk'], 'phone');
   await add('tea', 1, 'phone');
   await add('milk', 1, 'phone');
-  use(cast.west);
-  await fill(cast.seen, ['tea', 'bread'], 'laptop');
+  controls.use(west);
+  await fill(original, ['tea', 'bread'], 'laptop');
   await add('tea', 2, 'laptop');
   await add('bread', 1, 'laptop');
   return keyAddress(CART.bucket, CART.key);
@@ -80,24 +148,31 @@ async function change({ use }) {
 
 /** @param {Controls} controls */
 async function heal(controls) {
-  await controls.act({ action: 'heal' });
-  await untilWhole(controls, [cast.west, cast.east]);
+  await repair(controls);
   // A quorum could consist of one side's replicas, and those may not have caught up yet.
   await api.read(CART, 'all');
   return keyAddress(CART.bucket, CART.key);
 }
 
-async function resolve() {
+/** @param {Controls} controls */
+async function resolve(controls) {
+  await repair(controls);
   const seen = await api.read(CART, 'all');
-  const merged = (await api.explain(CART)).ancestor?.merged;
-  if (merged === undefined) throw new Error('The cart cannot be merged: it has no conflict any more, is not JSON, or its bucket keeps no history. Resolve it by hand.');
-  await api.write(CART, seen, bytesOf(merged), { level: '', writer: 'shop' });
+  // The visitor may have resolved the conflict with the page's own buttons.
+  if (seen.values.length > 1) {
+    const merged = (await api.explain(CART)).ancestor?.merged;
+    if (merged === undefined) throw new Error('The cart now has values that cannot be merged automatically. Replace them by one value on the cart’s page, and click again.');
+    await api.write(CART, seen, bytesOf(merged), { level: '', writer: 'shop' });
+  }
+  const { values } = await api.read(CART, 'all');
+  isAsTold.ann = values.length === 1 && values[0].value?.match(/\w+/g)?.sort().join() === 'bread,items,milk,tea';
   return keyAddress(CART.bucket, CART.key);
 }
 
-async function showMap() {
-  // A read at `all` makes this node catch up with both sides.
-  await api.page('map', MAP_CART, { r: 'all' });
+/** @param {Controls} controls */
+async function showMap(controls) {
+  await repair(controls);
+  isAsTold.bob = (await readMap()).map(({ name, value }) => `${name} ${value}`).sort().join() === 'bread 1,milk 1,tea 3';
   return keyAddress(MAP_CART.bucket, MAP_CART.key);
 }
 
@@ -107,7 +182,19 @@ export const STEPS = [
   { label: 'Change the cart on both sides', run: change, text: 'Neither zone reaches the other, but the bucket of the carts has the policy “available”, so both take writes. Let the phone add milk, and the laptop replace the jam by bread.' },
   { label: 'Heal the network', run: heal, text: 'Both writes were accepted. This is the view from the west, which knows nothing of the milk.' },
   { label: 'Resolve the conflict', run: resolve, text: 'Neither writer had seen the other, so both values were kept. The phone’s cart still has jam, but the common ancestor shows that the laptop removed it. Merge them into one cart.' },
-  { label: 'See a cart that merged by itself', run: showMap, text: 'Ann has tea, milk and bread, and the jam stays removed. The timeline has all her carts. Bob shopped in the same split, but his cart is a map of counters. His phone added a tea and milk, and his laptop two teas and bread.' },
+  {
+    label: 'See a cart that merged by itself',
+    run: showMap,
+    get text() {
+      const ann = isAsTold.ann ? 'Ann has tea, milk and bread, and the jam stays removed.' : 'Ann’s cart is as you have left it.';
+      return `${ann} The timeline has all her carts. Bob shopped in the same split, but his cart is a map of counters. His phone added a tea and milk, and his laptop two teas and bread.`;
+    },
+  },
 ];
 
-export const ENDING = 'Bob has three teas, milk and bread, and there was no conflict to resolve. “Why?” shows what each side added. Now start the load, and break the cluster in your own way.';
+export function ending() {
+  const bob = isAsTold.bob
+    ? 'Bob has three teas, milk and bread, and there was no conflict to resolve. “Why?” shows what each side added.'
+    : 'You have changed Bob’s cart since the split. The timeline shows what each side added.';
+  return `${bob} Now start the load, and break the cluster in your own way.`;
+}
