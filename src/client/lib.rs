@@ -187,6 +187,11 @@
 //!
 //! Invariant: an unknown outcome is reported as unknown, never as a success or a failure.
 
+/// Compiles the example of the README.
+#[cfg(doctest)]
+#[doc = include_str!("README.md")]
+struct Readme;
+
 mod backoff;
 mod checks;
 mod client_error;
