@@ -103,6 +103,11 @@ fn a_disk_that_is_too_small_is_named_before_the_change_and_while_it_waits() {
     set_room(&mut net, 0);
     let waits = finding(&net, 0, "no-room").expect("a finding");
     assert!(waits.grade == "bad" && waits.next.contains("ringdove abort"), "{waits:?}");
+    // The step is older than what holds it up, so its age would mislead.
+    assert_eq!(waits.since_ms, None);
+    change(&mut net, 0, &[ProposedChange::Pause]).expect("decided");
+    assert_eq!(finding(&net, 0, "paused").expect("a finding").since_ms, None);
+    change(&mut net, 0, &[ProposedChange::Resume]).expect("decided");
 
     change(&mut net, 0, &[ProposedChange::Abort]).expect("decided");
     settle(&mut net, 0);

@@ -374,6 +374,22 @@ fn a_partition_with_most_replicas_gone_goes_on_once_they_are_declared_lost() {
 }
 
 #[test]
+fn no_member_is_said_to_be_unable_to_lead_soon_after_a_forced_epoch() {
+    for outage in [10.0, 12.0, 14.0, 20.0] {
+        let mut net = five(46);
+        [0, 1, 2].into_iter().for_each(|place| net.kill(place));
+        net.run(outage);
+        let left = vec!["n4".to_owned(), "n5".to_owned()];
+        ask(&mut net, 3, Ask::Force { left }).expect("forced");
+        net.run(3.0);
+        for place in [3, 4] {
+            let findings = net.machine(place).doctor();
+            assert!(findings.iter().all(|it| it.code != "cannot-lead"), "{outage}: {findings:?}");
+        }
+    }
+}
+
+#[test]
 fn the_rest_goes_on_without_a_majority_that_is_gone_for_good() {
     let mut net = five(46);
     [0, 1, 2].into_iter().for_each(|place| net.kill(place));

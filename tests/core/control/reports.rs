@@ -103,6 +103,8 @@ fn members_that_all_moved_advise_new_seeds_and_one_restart_with_them_is_enough()
     net.run(10.0);
     let first = &net.machine(0).doctor()[0];
     assert!(first.code == "moved" && first.next.contains("--seeds"), "{first:?}");
+    let leaderless = finding(&net, 0, "no-quorum").expect("a finding").next;
+    assert!(leaderless.starts_with("First look for the members at new addresses."), "{leaderless}");
     net.kill(0);
     net.nodes[0].config.seeds = (100..103).map(|place| addr(place).to_string()).collect();
     net.start(0);

@@ -135,6 +135,7 @@ fn a_wiped_node_without_seeds_says_that_it_is_not_the_member_that_it_was() {
     net.add_all(2, &[0]);
     start_all(&mut net);
     await_one_cluster(&mut net);
+    settle(&mut net, 0);
     net.wipe(0);
     net.start(0);
     net.run(5.0);
@@ -143,6 +144,18 @@ fn a_wiped_node_without_seeds_says_that_it_is_not_the_member_that_it_was() {
     let advice = finding(&net, 0, "other-cluster").expect("it is reported").next;
     assert!(advice.contains("stop 10.0.0.1:7400,"), "{advice}");
     assert!(finding(&net, 0, "only-copy").is_none(), "adding nodes would be the contrary advice");
+    net.run(30.0);
+    assert_eq!(health(&net, 1), "degraded");
+    assert_eq!(
+        finding(&net, 1, "other-cluster").expect("it is reported").next.split(", ").next(),
+        advice.split(", ").next()
+    );
+    for finding in net.machine(1).doctor() {
+        assert!(
+            !finding.next.contains("Start n1") && !finding.next.contains("leave"),
+            "{finding:?}"
+        );
+    }
 }
 
 #[test]
@@ -412,6 +425,23 @@ fn a_node_with_an_address_that_does_not_work_is_not_admitted() {
         net.step(new, Event::Advertised(addr(new)));
         await_one_cluster(&mut net);
     }
+}
+
+#[test]
+fn a_cluster_on_one_machine_does_not_advise_against_loopback_addresses() {
+    let local = |port| SocketAddr::from(([127, 0, 0, 1], port));
+    let mut net = Net::empty(17);
+    net.add_all(2, &[]);
+    for (node, port) in net.nodes.iter_mut().zip(7400..) {
+        node.addr = local(port);
+        node.config.advertise = local(port);
+    }
+    net.nodes[1].config.seeds = vec![local(7400).to_string()];
+    net.nodes[1].config.advertise = local(7499);
+    start_all(&mut net);
+    net.run(30.0);
+    let waiting = net.waiting(1);
+    assert!(waiting.contains("has not reached") && waiting.contains("--advertise"), "{waiting}");
 }
 
 #[test]

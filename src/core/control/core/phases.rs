@@ -107,7 +107,8 @@ impl Core {
             "member of cluster {}, epoch {}, with {} members",
             ring.cluster,
             ring.epoch,
-            ring.members.len()
+            // A node that has rejoined is in the ring under its old ID, too.
+            ring.members.iter().filter(|member| !ring.is_reborn(member)).count()
         );
         self.effects.push(Effect::Log(log::Level::Info, sentence));
         let elsewhere = self.me.zone_mismatch(ring);

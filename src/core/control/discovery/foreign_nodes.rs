@@ -66,6 +66,11 @@ impl ForeignNodes {
         members.others.is_empty() && self.recent(now).any(|seen| seen.kind == Kind::FormerCluster)
     }
 
+    /// Whether a member of another cluster was seen lately at this address.
+    pub(in crate::control) fn runs_at(&self, addr: SocketAddr, now: Now) -> bool {
+        self.recent(now).any(|seen| seen.kind <= Kind::OtherCluster && seen.hello.card.addr == addr)
+    }
+
     /// The problems to report.
     pub(in crate::control) fn problems(&self, core: &Core) -> Vec<Problem> {
         let of = |kind| self.recent(core.me.now).filter(move |seen| seen.kind == kind);

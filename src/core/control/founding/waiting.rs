@@ -303,9 +303,12 @@ impl Survey<'_> {
                 "let TCP pass to that address, or restart {} with an --advertise that others reach",
                 hello.card.name
             ),
-            Obstacle::NotReachedBy(_)
-            | Obstacle::Refused(_, JoinRefusal::Unreachable | JoinRefusal::Loopback) => {
-                match self.me.config.advertise.ip().is_loopback() {
+            Obstacle::NotReachedBy(hello)
+            | Obstacle::Refused(hello, JoinRefusal::Unreachable | JoinRefusal::Loopback) => {
+                // A loopback address is no fault in a cluster that runs on one machine.
+                let is_local = hello.card.addr.ip().is_loopback()
+                    && !matches!(obstacle, Obstacle::Refused(_, JoinRefusal::Loopback));
+                match self.me.config.advertise.ip().is_loopback() && !is_local {
                     true => "restart this node with an address that is not a loopback address",
                     false => "let TCP pass to this node, or restart it with an --advertise that others reach",
                 }

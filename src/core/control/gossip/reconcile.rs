@@ -339,7 +339,11 @@ impl Membership {
     pub fn set_cannot_lead(&mut self, now: Now, unable: bool) {
         if self.local.cannot_lead != unable {
             self.local.cannot_lead = unable;
-            self.reconciliation.details = self.reconciliation.details.max(now + FOLLOW_UP_DELAY);
+            let soon = now + FOLLOW_UP_DELAY;
+            // The others report the flag as a problem, so its end does not wait for the interval.
+            let has_recovered = !unable && self.local.details().cannot_lead;
+            self.reconciliation.details =
+                if has_recovered { soon } else { self.reconciliation.details.max(soon) };
         }
     }
 

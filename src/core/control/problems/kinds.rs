@@ -47,7 +47,7 @@ pub(in crate::control) enum Problem {
     Forked { with: String, fork: Fork },
     /// Too few members answer to change the ring. `left` lists those that do, and `running` those
     /// that count as down but are known to run.
-    NoQuorum { left: Vec<String>, running: Vec<String> },
+    NoQuorum { left: Vec<String>, running: Vec<String>, has_moved: bool },
     /// Too few members are left to admit those that came back with new node IDs.
     QuorumReplaced { gone: Vec<String>, left: Vec<String> },
     /// The next leader waits for an older member.

@@ -104,10 +104,14 @@ impl Problem {
             ))
             .effect("Ring changes have stopped.")
             .remedy(WRONG_SIDE),
-            Problem::NoQuorum { left, running } => {
+            Problem::NoQuorum { left, running, has_moved } => {
                 Words::fact("No leader: too few members answer to change the ring.")
                     .effect("Reads and writes need no leader.")
                     .remedy(match running.as_slice() {
+                        [] if *has_moved => format!(
+                            "First look for the members at new addresses. Only if most are gone for good: {}.",
+                            force_epoch(left).in_backticks()
+                        ),
                         [] => format!(
                             "Start members until most answer. If most are gone for good: {}.",
                             force_epoch(left).in_backticks()

@@ -97,8 +97,9 @@ fn samples() -> Vec<Problem> {
         Problem::HasLeft("this node has left cluster 1".to_owned()),
         Problem::StateNotSaved("no space left on device".to_owned()),
         Problem::TwoRings { with: name.clone(), epoch: Epoch(3) },
-        Problem::NoQuorum { left: some.clone(), running: Vec::new() },
-        Problem::NoQuorum { left: some.clone(), running: some.clone() },
+        Problem::NoQuorum { left: some.clone(), running: Vec::new(), has_moved: false },
+        Problem::NoQuorum { left: some.clone(), running: Vec::new(), has_moved: true },
+        Problem::NoQuorum { left: some.clone(), running: some.clone(), has_moved: false },
         Problem::QuorumReplaced { gone: some.clone(), left: some.clone() },
         Problem::AwaitsAdmission { name: name.clone(), addr },
         Problem::Down {

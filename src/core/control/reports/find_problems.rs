@@ -140,7 +140,8 @@ impl Control {
             // Another problem already explains why such a member is down.
             let is_told = replaced.contains(number)
                 || missed.contains(number)
-                || self.outdated.runs_at(known.addr);
+                || self.outdated.runs_at(known.addr)
+                || !known.up && self.foreign_nodes.runs_at(known.addr, self.core.me.now);
             let problem = match self.waiting_successor(&diagnosis, *number) {
                 Some(FounderInfo { name, addr, .. }) => {
                     let (name, addr) = (name.clone(), *addr);
@@ -284,7 +285,8 @@ impl Control {
                 });
                 let left = left.map(|member| command_name(diagnosis.ring, member.number)).collect();
                 let running = diagnosis.names(&diagnosis.running_but_down());
-                Some(Problem::NoQuorum { left, running }.of(Subject::Node))
+                let has_moved = self.moved(diagnosis).is_some();
+                Some(Problem::NoQuorum { left, running, has_moved }.of(Subject::Node))
             }
         }
     }
