@@ -95,6 +95,28 @@ impl Client<RequestError> {
             other => Err(unexpected(&other)),
         }
     }
+
+    /// Replaces an incomplete page with that of another endpoint, if one has it complete. The client
+    /// then stays there, because its node may be cut off.
+    #[doc(hidden)]
+    pub async fn completed_key_page(
+        &self,
+        page: TypedKeyPage,
+        query: &KeyQuery,
+        bounds: Option<&KeyBounds>,
+    ) -> TypedKeyPage {
+        if page.missing.is_empty() {
+            return page;
+        }
+        let is_lacking = |answer: &Response| match answer {
+            Response::ClusterAnswer(ClusterAnswer::Keys(other)) => !other.missing.is_empty(),
+            _ => true,
+        };
+        match self.read_elsewhere(query.clone().into_request(bounds.cloned()), is_lacking).await {
+            Some(Response::ClusterAnswer(ClusterAnswer::Keys(complete))) => complete,
+            _ => page,
+        }
+    }
 }
 
 fn unexpected(response: &Response) -> RequestError {
@@ -180,8 +202,9 @@ impl KeysRequest {
             Key::new(bucket, b"k").map_err(ListError::InvalidBucket)?;
         }
         let bounds = self.is_sorted.then_some(&self.bounds);
+        let page = self.client.unchecked_key_page(&self.query, bounds).await?;
         let TypedKeyPage { keys, next, missing } =
-            self.client.unchecked_key_page(&self.query, bounds).await?;
+            self.client.completed_key_page(page, &self.query, bounds).await;
         let keys = keys.into_iter().filter(|line| self.bounds.has(&line.info.key));
         let keys = keys.map(ListedKey::of).collect::<Result<_, _>>()?;
         let page = ListedPage { keys, next: (!next.is_empty()).then_some(next) };

@@ -57,6 +57,15 @@ fn clients_move_on_from_a_node_that_is_cut_off() {
     let (code, text) = run(&["get", "--lines", &keys]);
     assert_eq!((code, text.matches("\tv\n").count()), (0, 500), "{text}");
 
+    // A list at the first node would lack its quorums.
+    for words in [&["keys", "l"][..], &["export", "l"]] {
+        let (code, text) = run(words);
+        assert_eq!((code, text.matches("l499").count()), (0, 1), "{words:?}: {text}");
+    }
+    let lister = block_on(Client::open(&endpoints, client_options(), None)).unwrap();
+    let page = block_on(lister.keys("default").prefix("l").page()).unwrap();
+    assert!(!page.keys.is_empty() && lister.node().unwrap().name != "n0");
+
     // No node has all replicas, so the refusal stands. Each front names its own way out, once.
     let (code, text) = run(&["get", "cart", "-r", "all"]);
     assert_eq!((code, text.matches("--available").count()), (5, 1), "{text}");

@@ -164,6 +164,10 @@ impl KeyPages {
             let page = || self.client.unchecked_key_page(&query, bounds);
             match retried(ATTEMPTS, |it| it.retryable() && !falls_back(it), page).await {
                 Err(error) if falls_back(&error) => self.is_sorted = false,
+                // Once the list is incomplete, asking around would only delay each further page.
+                Ok(page) if self.has_quorum() => {
+                    return Ok(self.client.completed_key_page(page, &query, bounds).await);
+                }
                 ended => return Ok(ended?),
             }
             self.sorted_from = std::mem::take(&mut query.after);
