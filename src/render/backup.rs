@@ -96,6 +96,11 @@ pub(crate) fn checked_text(checked: &CheckReport, dir: &Path) -> String {
             text.push_str("    …\n");
         }
     }
+    if checked.damage.iter().any(|damage| !damage.keys.is_empty()) {
+        text.push_str(
+            "Only the keys whose names can still be read are listed. More may be lost.\n",
+        );
+    }
     if checked.damage.is_empty() {
         let keys = count(checked.keys, "key", "keys");
         let dir = dir.display();
@@ -263,13 +268,16 @@ pub(crate) struct Detached<'a> {
     pub share: f64,
     /// Whether the node was catching up when the backup was made.
     pub catching_up: bool,
+    /// The variables that are set, and would make the new node look for another cluster.
+    pub unwanted_variables: &'a [&'a str],
 }
 
 impl Detached<'_> {
     /// The command that starts the restored node on a free port, so that it can run beside any
     /// other node.
     fn start_command(&self) -> String {
-        format!("ringdove start --data {} --listen 127.0.0.1:0", shell::path(self.data))
+        let cleared = String::from_iter(self.unwanted_variables.iter().map(|it| format!("{it}= ")));
+        format!("{cleared}ringdove start --data {} --listen 127.0.0.1:0", shell::path(self.data))
     }
 
     /// The report as text.
@@ -278,7 +286,7 @@ impl Detached<'_> {
         let node = origin.map_or("the node", node_label);
         format!(
             "backup of {node} restored in {}: {}, {}\nIt is a separate cluster of one, and never joins the cluster of \
-             {node}.\n{}{}next:  {}\n",
+             {node}. Start it without that cluster's seeds.\n{}{}next:  {}\n",
             self.data.display(),
             count(self.checked.keys, "key", "keys"),
             size(self.written),

@@ -92,7 +92,12 @@ fn a_damaged_backup_is_refused_and_the_damage_named() {
     let told = run(&["verify", &backup]).with(1);
     assert!(told.out.contains("shard-0/00000001.seg, byte "), "{}", told.out);
     assert!(told.out.contains("  1 key:\n    greeting\n"), "{}", told.out);
+    assert!(told.out.contains("More may be lost."), "{}", told.out);
     assert!(told.err.contains("next:  use another backup"), "{}", told.err);
+    for words in [&["restore", &backup, "--data", &next, "--detach"][..], &["import", &backup]] {
+        let told = run(words).with(1).err;
+        assert!(told.contains("--restored --salvage") && told.contains("rejoins"), "{told}");
+    }
     let told = run(&["restore", &backup, "--data", &next, "-o", "json"]).with(1);
     assert_eq!(told.json()["damage"][0]["keys"][0]["key"], "greeting");
     assert!(!home.path().join("next").exists());
@@ -167,6 +172,11 @@ fn a_backup_is_detached_or_imported_with_its_siblings_and_ttls() {
     let detached = Peer::serving(&start);
     assert_eq!(shown(&detached, "cart").len(), 2);
     detached.wait_while("get brief", |it| it.code == 0).with(3);
+
+    let mut beside_seeds = ringdove(&["restore", &backup, "--data", &path("second"), "--detach"]);
+    let told = beside_seeds.env("RINGDOVE_SEEDS", &peer.addr).output().expect("it runs").stdout;
+    let told = String::from_utf8(told).expect("text");
+    assert!(told.contains("next:  RINGDOVE_SEEDS= ringdove start --data "), "{told}");
 
     let target = Peer::start(path("target").as_ref());
     target.run(&["put", "session", "bob"]).with(0);

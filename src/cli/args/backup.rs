@@ -48,7 +48,7 @@ Examples:
 Reads everything and changes nothing. The node may be running. Exits with 1 if anything is damaged,
 and lists each damaged place with the keys that it concerns. An incomplete copy of a backup counts
 as damaged.
-It needs as much memory as a node with the same keys.";
+It builds an index of the keys in the temporary directory, which TMPDIR selects.";
 
 /// The arguments of `verify`.
 #[derive(Debug, Clone, Args)]

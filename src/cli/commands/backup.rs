@@ -16,6 +16,7 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::input::expand_tilde;
 use crate::cli::output::Output;
+use crate::cli::process::environment::variable;
 use crate::cli::render::{Detached, backed_up_json, backed_up_text, restored_json, restored_text};
 use crate::cli::settings::data_of;
 use crate::server::{self, Coverage};
@@ -80,7 +81,12 @@ fn detach(backup: &Path, data: &Path, output: &mut Output) -> Result<Exit, CliEr
         return Err(unusable(&checked, backup, BackupOperation::Restore, output));
     };
     let revoked = &still_revoked(data)?;
-    let detached = Detached { checked: &checked, data, written, revoked, share, catching_up };
+    // With the seeds of the live cluster, the node would report that one and advise a merge.
+    let names = ["RINGDOVE_SEEDS", "RINGDOVE_EXPECT"].into_iter();
+    let unwanted_variables = &Vec::from_iter(names.filter(|name| variable(name).is_some()));
+    let checked = &checked;
+    let detached =
+        Detached { checked, data, written, revoked, share, catching_up, unwanted_variables };
     output.print(match output.format {
         Format::Table => detached.text(),
         Format::Json => detached.json(),

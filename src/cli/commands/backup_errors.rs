@@ -47,12 +47,17 @@ pub(in crate::cli) fn unusable(
     output: &mut Output,
 ) -> CliError {
     print_check(checked, backup, output);
-    // --salvage is not advised here, because a salvaged node rejoins the backup's own cluster.
     let mut next = "use another backup, or copy this one again from its source".to_owned();
     if has_intact_logs(checked) {
         next += &format!(
             "\nor write its keys to a running cluster:\nringdove import {}",
             shell::path(backup)
+        );
+    } else {
+        // Neither --detach nor import touches the live cluster's ring, but a salvaged node does.
+        next += &format!(
+            "\n{}; that node rejoins the backup's own cluster, if that still runs",
+            salvage_advice(backup, None)
         );
     }
     CliError::new(Exit::Error, has_damage(checked, backup), doing.state(), next)
