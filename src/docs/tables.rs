@@ -1,9 +1,9 @@
 //! Checks the tables of the manual against the code.
 //!
 //! Invariant: `settings.md` has a row for every flag of `start`, environment variable and exit
-//! code, with the right default, and `formats.md` has a row for every frame kind. Neither lists a
-//! variable, code or kind that does not exist. Not here: the keys of the configuration file, which
-//! `tests/docs` gets from the binary.
+//! code, with the right default, and the README of `wire` has a row for every frame kind. Neither
+//! lists a variable, code or kind that does not exist. Not here: the keys of the configuration file,
+//! which `tests/docs` gets from the binary.
 
 use std::collections::BTreeSet;
 
@@ -102,7 +102,7 @@ fn every_exit_code_has_its_row() {
 
 #[test]
 fn every_frame_kind_has_its_row() {
-    let page = page("formats.md");
+    let page = page("../protocol/wire/README.md");
     let section = page.split_once("### Frame kinds").expect("a section").1;
     let section = section.split_once("\n#").map_or(section, |(section, _)| section);
     let listed: Vec<(u8, &str)> = rows(section)
@@ -110,5 +110,5 @@ fn every_frame_kind_has_its_row() {
         .filter_map(|row| Some((row[0].parse().ok()?, row[1].trim_matches('`'))))
         .collect();
     let all: Vec<(u8, &str)> = Kind::ALL.iter().map(|kind| (kind.number(), kind.name())).collect();
-    assert_eq!(listed, all, "the frame kinds in src/docs/formats.md");
+    assert_eq!(listed, all, "the frame kinds in src/protocol/wire/README.md");
 }

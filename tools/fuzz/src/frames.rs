@@ -18,7 +18,7 @@ const CHECKSUM_AT: usize = 4;
 const CHECKED_FROM: usize = 8;
 /// The option of a put that announces its TTL field.
 const HAS_TTL: u8 = 32;
-const FORMATS: &str = include_str!("../../../src/docs/formats.md");
+const FORMATS: &str = include_str!("../../../src/protocol/wire/README.md");
 
 pub(crate) fn check(bytes: &[u8]) {
     let mut buffer = BytesMut::from(bytes);
@@ -171,14 +171,14 @@ pub(crate) fn comes_back<T: Debug + PartialEq>(
     Some(encoded)
 }
 
-/// Whether the body is MessagePack, which has several encodings of one message. The manual's table
+/// Whether the body is MessagePack, which has several encodings of one message. The README's table
 /// tells that, so that a new kind needs no entry here.
 fn is_packed(kind: Kind) -> bool {
     static PACKED: LazyLock<Vec<Kind>> = LazyLock::new(|| {
         let is_packed = |kind: &Kind| {
             let start = format!("| {} | `{}` |", *kind as u8, kind.name());
             let row = FORMATS.lines().find(|line| line.starts_with(&start));
-            row.expect("formats.md has a row for each kind").ends_with("| MessagePack |")
+            row.expect("the README has a row for each kind").ends_with("| MessagePack |")
         };
         Kind::ALL.iter().copied().filter(is_packed).collect()
     });
