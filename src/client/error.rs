@@ -263,7 +263,7 @@ impl RequestError {
             Self::Undecided(_) => {
                 "check the ring, then repeat the change only if it is still missing"
             }
-            Self::Timeout { .. } => "try again, or use a lower level",
+            Self::Timeout { .. } => "try again, with a longer timeout or at another node",
             Self::Broken(_) => "try again",
             Self::Protocol(_) => "check that the client and the node have compatible releases",
         }

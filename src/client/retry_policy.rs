@@ -99,14 +99,14 @@ impl RetryPolicy {
             SideEffect::Write { operation, repeatable, strict } => match ended {
                 Ok(Response::PutReply(reply)) if reply.outcome == Outcome::Unknown => {
                     let (nodes, acks) = if strict {
-                        ("replicas", reply.owners)
+                        ("required replicas", reply.owners)
                     } else {
-                        ("replicas or fallbacks", reply.owners.saturating_add(reply.fallbacks))
+                        (
+                            "required replicas or fallbacks",
+                            reply.owners.saturating_add(reply.fallbacks),
+                        )
                     };
-                    let why = format!(
-                        "{acks} of {} required {nodes} confirmed the write in time",
-                        reply.needed
-                    );
+                    let why = reply.why_unknown(acks, nodes);
                     let reply = PutResponse::from_reply(reply, operation);
                     Err(unknown(operation, repeatable, why, Some(reply)))
                 }

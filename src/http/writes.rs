@@ -265,13 +265,12 @@ impl WriteSummary {
     /// The error when too few replicas acknowledged the write in time.
     pub(super) fn timed_out(self, reply: &PutReply) -> Problem {
         let (counted, confirmed) = match self.strict {
-            true => ("replicas", reply.owners),
-            false => ("replicas or fallbacks", reply.owners.saturating_add(reply.fallbacks)),
+            true => ("required replicas", reply.owners),
+            false => {
+                ("required replicas or fallbacks", reply.owners.saturating_add(reply.fallbacks))
+            }
         };
-        let needed = reply.needed;
-        self.unknown(format!(
-            "{confirmed} of {needed} required {counted} confirmed the write in time; it may have happened"
-        ))
+        self.unknown(format!("{}; it may have happened", reply.why_unknown(confirmed, counted)))
     }
 
     fn unknown(self, message: String) -> Problem {

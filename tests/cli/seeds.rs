@@ -114,7 +114,9 @@ fn the_only_seed_returns_to_its_cluster_after_it_has_lost_its_disk() {
     drop(first);
     std::fs::remove_dir_all(home.path().join("n0")).expect("wiped");
     let first = node(0);
-    assert!(!first.says("serving cluster ").contains(" 1 member"));
+    // Its old ID may still be in the ring, and is no fourth member.
+    let serving = first.says("serving cluster ");
+    assert!(serving.contains(", 3 members"), "{serving}");
     until_shown("v", || first.run(&["get", "k"]).out);
 }
 

@@ -18,8 +18,9 @@ Examples:
   ringdove watch --prefix '' -b carts --conflicts      new conflicts in a whole bucket
   ringdove watch --prefix cart/ --cursor-file carts    continues where it stopped
 
-For one key, each line has the version, one of the words value, conflict, absent, map, set and
-sorted, and the values, with tabs between them. States in between may be skipped; the last is not.
+For one key, each line has the version, one of the words value, conflict, absent, map, set,
+sorted and list, and the values, with tabs between them. States in between may be skipped; the last
+is not.
 
 With --prefix, a line is `changed` or `conflict`, a tab and a key. It says only that the key should
 be read again, and may be repeated. The line `started` says that all later changes will be printed,

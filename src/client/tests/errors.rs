@@ -79,3 +79,21 @@ fn an_invalid_request_names_its_reason() {
     drop(client);
     script.join().expect("the script ran");
 }
+
+#[test]
+fn an_unknown_outcome_blames_missing_confirmations_only_if_some_are_missing() {
+    for (owners, why) in
+        [(1, "1 of 2 required replicas or fallbacks confirmed"), (2, "was not completed in time")]
+    {
+        let (addr, script) = serving(move |node| {
+            let Message::PutReply(reply) = put_reply(Outcome::Unknown) else { unreachable!() };
+            let request = node.request();
+            node.reply(&request, Message::PutReply(PutReply { owners, ..reply }));
+        });
+        let client = open(&[&addr]).expect("connected");
+        let error = block_on(client.put(&key("ann"), "tea").send()).expect_err("unknown");
+        assert!(error.problem().contains(why), "{error}");
+        drop(client);
+        script.join().expect("the script ran");
+    }
+}

@@ -412,11 +412,10 @@ pub fn type_of(answer: Response) -> Result<Option<&'static str>, Reply> {
 pub fn written(answer: Response) -> Result<PutReply, Reply> {
     match answer {
         Response::PutReply(reply) if reply.outcome == Outcome::Ok => Ok(reply),
-        Response::PutReply(PutReply { owners: replicas, fallbacks, needed, .. }) => {
-            let said = u16::from(replicas) + u16::from(fallbacks);
+        Response::PutReply(reply) => {
+            let why = reply.why_unknown(reply.owners.saturating_add(reply.fallbacks), "nodes");
             Err(Reply::Error(format!(
-                "UNKNOWN {said} of {needed} nodes confirmed the write in time; it may have happened, and may still spread; \
-                 repeat the command"
+                "UNKNOWN {why}; it may have happened, and may still spread; repeat the command"
             )))
         }
         other => Err(refusal(other)),

@@ -107,7 +107,7 @@ pub struct Limits {
     /// The number of requests in flight, of all kinds.
     pub requests: usize,
     /// The bytes of keys and values in those requests. The same amount again may wait in the
-    /// buffers of clients. Beyond that, the client with the largest buffers is disconnected.
+    /// buffers of clients. Beyond that, large requests and replies wait for room.
     pub request_bytes: u64,
     /// The bytes of hints kept for unreachable replicas.
     pub hint_bytes: u64,

@@ -33,4 +33,14 @@ impl OwnStatus {
         // The control machine has its ring a little before the shards serve under it.
         (is_serving || !status.waiting.is_empty()).then_some(status)
     }
+
+    /// The number of members that are leaving, such as the old ID of a node that has rejoined.
+    pub(crate) async fn leaving(&self) -> Option<u64> {
+        match LocalClient::ask_control(&self.0, Question::Members).await {
+            Ok(Response::Answer(Answer::Members(members))) => {
+                Some(members.iter().filter(|member| member.state.ends_with('L')).count() as u64)
+            }
+            Ok(_) | Err(_) => None,
+        }
+    }
 }

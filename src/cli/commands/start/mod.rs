@@ -314,7 +314,12 @@ async fn report_startup(node: OwnStatus, settings: Settings, format: Format) {
         let mut output = Output::queued(format);
         let addr = node.addr();
         if !status.cluster_id.is_empty() && status.waiting.is_empty() {
-            let members = count(status.members.into(), "member", "members");
+            let leaving = node.leaving().await.unwrap_or(0);
+            let staying = u64::from(status.members).saturating_sub(leaving);
+            let mut members = count(staying, "member", "members");
+            if leaving > 0 {
+                members += &format!(" and {} leaving", count(leaving, "that is", "that are"));
+            }
             let advice = first_command(&settings, addr);
             let sentence = format!("serving cluster {}, {members}; {advice}", status.cluster_id);
             return report_event(&mut output, "serving", Some(addr), &sentence);

@@ -127,9 +127,10 @@ impl Progress {
             (Service::Failing(error), _) => error.into(),
             (Service::NoAnswerYet, _) => CliError::new(
                 Exit::Unreachable,
-                "the time has ended before a node served the watch",
+                "no node has served the watch",
                 "",
-                "use a longer --for, and check the cluster with `ringdove status`",
+                "a node that is cut off from the replicas serves none: check that with \
+                 `ringdove status`; if the cluster is healthy, use a longer --for",
             ),
         };
         failure.state = "there may be changes that were not printed".to_owned();

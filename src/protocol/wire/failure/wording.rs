@@ -297,7 +297,9 @@ impl FailureReason {
                 full(problem, NOT_DONE, "add --available, or leave out --local")
             }
             Self::NoReplicaReachable { level } => full(
-                format!("this node reaches no replica of the key, and level {level} needs some"),
+                format!(
+                    "this node reaches no replica of the key, and level {level} needs at least one"
+                ),
                 NOT_DONE,
                 "try another node, or try again later",
             ),

@@ -220,6 +220,18 @@ impl PutReply {
     pub fn is_short(&self) -> bool {
         self.outcome == Outcome::Ok && self.owners.saturating_add(self.fallbacks) < self.needed
     }
+
+    /// Why the outcome is unknown, in English. `confirmed` is the number of nodes that count for the
+    /// level, and `nodes` is what the front calls them.
+    #[doc(hidden)]
+    pub fn why_unknown(&self, confirmed: u8, nodes: &str) -> String {
+        if confirmed < self.needed {
+            format!("{confirmed} of {} {nodes} confirmed the write in time", self.needed)
+        } else {
+            // For example, an overwrite or a delete has not replaced all older values yet.
+            "enough nodes confirmed the write, but it was not completed in time".to_owned()
+        }
+    }
 }
 
 /// A client's read.
