@@ -81,7 +81,9 @@ fn a_damaged_backup_is_refused_and_the_damage_named() {
     let path = |name: &str| home.path().join(name).to_str().expect("UTF-8").to_owned();
     let (data, backup, next) = (path("data"), path("backup"), path("next"));
     let peer = Peer::start(data.as_ref());
-    peer.run(&["put", "greeting", "a value of some length"]).with(0);
+    for (key, value) in [("before", "1"), ("greeting", "a value of some length"), ("after", "2")] {
+        peer.run(&["put", key, value]).with(0);
+    }
     run(&["backup", &backup, "--data", &data]).with(0);
     peer.stop();
     let segment = home.path().join("backup/shard-0/00000001.seg");
@@ -96,8 +98,16 @@ fn a_damaged_backup_is_refused_and_the_damage_named() {
     assert!(told.err.contains("next:  use another backup"), "{}", told.err);
     for words in [&["restore", &backup, "--data", &next, "--detach"][..], &["import", &backup]] {
         let told = run(words).with(1).err;
-        assert!(told.contains("--restored --salvage") && told.contains("rejoins"), "{told}");
+        assert!(told.contains(&format!("ringdove import {backup} --salvage")), "{told}");
     }
+    let target = Peer::start(path("target").as_ref());
+    let before = fs::read(&segment).expect("a segment");
+    let salvaged = target.run(&["import", &backup, "--salvage"]).with(0);
+    assert!(salvaged.err.contains("keys may be missing"), "{}", salvaged.err);
+    assert_eq!(target.run(&["keys"]).with(0).out, "after\nbefore\n");
+    assert_eq!(target.run(&["get", "after"]).with(0).out, "2");
+    assert_eq!(fs::read(&segment).expect("a segment"), before);
+    target.run(&["import", &data, "--salvage"]).with(2);
     let told = run(&["restore", &backup, "--data", &next, "-o", "json"]).with(1);
     assert_eq!(told.json()["damage"][0]["keys"][0]["key"], "greeting");
     assert!(!home.path().join("next").exists());

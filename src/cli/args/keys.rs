@@ -201,6 +201,9 @@ pub(crate) struct ImportArgs {
     /// Leave every key alone that exists already
     #[arg(long)]
     pub skip_existing: bool,
+    /// With a damaged backup: import the keys that are intact
+    #[arg(long)]
+    pub salvage: bool,
     /// With a URL: copy its one database into this bucket
     #[arg(short = 'b', long = "bucket", value_name = "NAME")]
     pub into: Option<String>,

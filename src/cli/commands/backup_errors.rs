@@ -47,19 +47,16 @@ pub(in crate::cli) fn unusable(
     output: &mut Output,
 ) -> CliError {
     print_check(checked, backup, output);
-    let mut next = "use another backup, or copy this one again from its source".to_owned();
-    if has_intact_logs(checked) {
-        next += &format!(
-            "\nor write its keys to a running cluster:\nringdove import {}",
-            shell::path(backup)
-        );
-    } else {
-        // Neither --detach nor import touches the live cluster's ring, but a salvaged node does.
-        next += &format!(
-            "\n{}; that node rejoins the backup's own cluster, if that still runs",
-            salvage_advice(backup, None)
-        );
-    }
+    // A node that salvaged the backup would rejoin its cluster, which these commands must not do.
+    let (keys, flag) = match has_intact_logs(checked) {
+        true => ("keys", ""),
+        false => ("intact keys", " --salvage"),
+    };
+    let next = format!(
+        "use another backup, or copy this one again from its source\n\
+         or write its {keys} to a running cluster:\nringdove import {}{flag}",
+        shell::path(backup)
+    );
     CliError::new(Exit::Error, has_damage(checked, backup), doing.state(), next)
 }
 
@@ -109,9 +106,11 @@ pub(in crate::cli) fn damaged(checked: &CheckReport, dir: &Path, data: Option<&P
 /// The advice on how to recover the readable data of a damaged backup.
 fn salvage_advice(backup: &Path, data: Option<&Path>) -> String {
     let Some(data) = data else {
-        return "or keep all readable data: copy this backup to an empty data directory, and start the node with \
-                --restored --salvage"
-            .to_owned();
+        return format!(
+            "or keep all readable data: copy this backup to an empty data directory, and start the node with \
+             --restored --salvage\nor write its intact keys to a running cluster:\nringdove import {} --salvage",
+            shell::path(backup)
+        );
     };
     // With the dot the files land in the directory itself, whether it exists or not.
     let backup = shell::path(backup.join("."));

@@ -245,6 +245,7 @@ impl BucketCopy<'_> {
 
     async fn import(&self, lines: File, output: &mut Output) -> Result<(), CliError> {
         let args = ImportArgs {
+            salvage: false,
             source: "-".into(),
             skip_existing: false,
             into: None,

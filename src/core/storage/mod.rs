@@ -44,7 +44,7 @@ mod tests;
 mod types;
 
 pub use backup::check::{CheckReport, DetailedCheckReport, check, examine};
-pub use backup::entries::{BackupEntry, read_entries};
+pub use backup::entries::{BackupEntry, read_entries, salvage_copy};
 pub use backup::manifest::{MANIFEST, Manifest, Origin};
 pub use backup::restore::{restore, restore_with};
 pub use backup::scan::Damage;

@@ -11,10 +11,10 @@
 
 use std::io::{BufWriter, PipeWriter, Write};
 use std::ops::ControlFlow;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ringdove_client::GetResponse;
-use ringdove_core::storage::{BackupEntry, BackupError, read_entries};
+use ringdove_core::storage::{BackupEntry, BackupError, read_entries, salvage_copy};
 use ringdove_io::rt;
 use ringdove_protocol::causality::as_shown;
 use ringdove_protocol::wire::{GetReply, Source};
@@ -30,6 +30,7 @@ use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::typed::lines::key_lines;
+use crate::cli::words::count;
 use crate::server::{verify, verify_backup};
 
 /// Writes every value of a backup to a cluster.
@@ -46,10 +47,11 @@ pub(super) async fn import_backup(
         None if has_intact_logs(&checked) => {
             "the backup's metadata is damaged, but its keys are intact; they may be only a share of its cluster's keys".to_owned()
         }
+        None if args.salvage => return import_salvaged(common, args, output).await,
         None => return Err(unusable(&checked, &args.source, BackupOperation::Import, output)),
     };
     notes.lines().for_each(|line| output.note(line));
-    import_logs(common, args, checked.logs.len(), output).await
+    import_logs(common, args, args.source.clone(), checked.logs.len(), output).await
 }
 
 /// Writes the values in the data directory of a node that was in a cluster with others. The caller
@@ -69,20 +71,59 @@ pub(super) async fn import_member(
     output.note(
         "Only the keys of which this node was a replica are imported, and not its hints for other members.",
     );
-    import_logs(common, args, checked.logs.len(), output).await
+    import_logs(common, args, args.source.clone(), checked.logs.len(), output).await
 }
 
-/// Writes the values of the source's logs, which have been checked.
+/// Writes the intact values of a backup whose logs are damaged.
+async fn import_salvaged(
+    common: &Common,
+    args: &ImportArgs,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    let io_error =
+        |error| CliError::io("the backup cannot be salvaged", &error, "nothing was imported");
+    let scratch = tempfile::tempdir().map_err(io_error)?;
+    // The manifest, which lists the logs, may be damaged too.
+    let entries = std::fs::read_dir(&args.source).map_err(io_error)?;
+    let is_log =
+        |name: &str| name.strip_prefix("shard-").is_some_and(|it| it.parse::<u16>().is_ok());
+    let mut logs = Vec::new();
+    for entry in entries {
+        let entry = entry.map_err(io_error)?;
+        logs.extend(entry.file_name().to_str().is_some_and(is_log).then(|| entry.path()));
+    }
+    // The lines must come in the same order each time, for `--from-line`.
+    logs.sort();
+    let shards = logs.len();
+    let mut unreadable = 0;
+    for (number, log) in logs.into_iter().enumerate() {
+        let copy = scratch.path().join(format!("shard-{number}"));
+        let saved = rt::blocking(move || salvage_copy(&log, &copy)).await;
+        unreadable += saved.map_err(|why| failed(&why, BackupOperation::Import))?.keys_lost;
+    }
+    if unreadable > 0 {
+        output.note(&format!(
+            "{} left out",
+            count(unreadable, "unreadable key is", "unreadable keys are")
+        ));
+    }
+    output.note(
+        "the backup is damaged, so keys may be missing, or have an older state; `ringdove verify` lists the damage",
+    );
+    import_logs(common, args, scratch.path().to_owned(), shards, output).await
+}
+
+/// Writes the values of the logs in `directory`, which are intact.
 async fn import_logs(
     common: &Common,
     args: &ImportArgs,
+    directory: PathBuf,
     shards: usize,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let no_pipe = |error| CliError::io("no pipe for the keys", &error, "nothing was imported");
     let (text, pipe) = std::io::pipe().map_err(no_pipe)?;
-    let backup = args.source.clone();
-    let reader = rt::spawn(rt::blocking(move || write_lines(&backup, shards, pipe)));
+    let reader = rt::spawn(rt::blocking(move || write_lines(&directory, shards, pipe)));
     let exit = bulk::import(common, args, LineSource::Listed(Box::new(text)), output).await?;
     if exit != Exit::Interrupted {
         reader.await.map_err(|why| {

@@ -87,6 +87,12 @@ pub(crate) async fn import(
     args: &ImportArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
+    if args.salvage && !is_backup(&args.source) {
+        return Err(CliError::usage(
+            "--salvage is for a backup",
+            "leave it out; to recover a data directory, start a node on it with --salvage",
+        ));
+    }
     let url = args.source.to_string_lossy();
     // Without its scheme a URL would be taken for a file, and printed with its password.
     let has_login = url.split_once(':').is_some_and(|(_, rest)| rest.contains('@'));
@@ -175,7 +181,8 @@ fn read(directory: &Path, values: &Sender<Vec<StoredValue>>) -> Result<(), CliEr
     if !shard(0).is_dir() {
         return Err(CliError::usage(
             format!("{} is not the data directory of a node", directory.display()),
-            "name the directory that its --data was, with node.note and shard-0 in it",
+            "name the directory that its --data was, with node.note and shard-0 in it; if these are \
+             files of Redis, load them into Redis, and use `ringdove import redis://HOST:PORT`",
         ));
     }
     // Holds the lock until all is read, so that no node starts on the directory meanwhile.

@@ -283,7 +283,7 @@ fn start_error(error: &StartError, settings: &Settings) -> CliError {
         }
     };
     let state = if settings.salvage {
-        "the node did not start; the damaged log is kept beside each log that --salvage replaced"
+        "the node did not start; if --salvage has replaced a log, the damaged one is kept beside it"
     } else {
         "the node did not start; its data is unchanged"
     };

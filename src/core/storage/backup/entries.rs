@@ -14,7 +14,9 @@ use ringdove_protocol::key::Key;
 use super::snapshot::{Snapshot, with_snapshot};
 use super::typed::{TypedValue, typed_values};
 use super::writer::BackupError;
-use crate::storage::{Options, ReadResult, Store, StoreError, ValuePointer};
+use crate::storage::{
+    Options, ReadResult, RealDisk, SalvageReport, Store, StoreError, ValuePointer, salvage,
+};
 
 /// What a key of a backup holds. After concurrent writes of different types, it has several.
 #[derive(Debug, Clone, Default)]
@@ -43,6 +45,15 @@ pub fn read_entries(
         }
     }
     Ok(())
+}
+
+/// Writes the intact keys of the damaged log in `dir` as a new log into the directory `into`, which
+/// [`read_entries`] can read.
+pub fn salvage_copy(dir: &Path, into: &Path) -> Result<SalvageReport, BackupError> {
+    let copy = RealDisk::open(into).map_err(BackupError::Directory)?;
+    let damaged = Snapshot::of_damaged(dir);
+    let saved = damaged.and_then(|mut damaged| salvage(&mut damaged, copy, Options::for_tool()));
+    saved.map_err(|why| BackupError::Log { dir: dir.to_owned(), why })
 }
 
 fn read_log(

@@ -122,6 +122,15 @@ impl Snapshot {
         Ok(snapshot)
     }
 
+    /// All segments of a log to which no node writes, however damaged they and its checkpoint are.
+    pub(super) fn of_damaged(dir: &Path) -> Result<Self, StoreError> {
+        let mut snapshot = Snapshot { dir: dir.to_owned(), ..Snapshot::default() };
+        let names = snapshot.directory_names()?;
+        snapshot.segments = names.iter().filter_map(|name| segment_number(name)).collect();
+        snapshot.segments.sort_unstable();
+        Ok(snapshot)
+    }
+
     /// Whether no segment is missing.
     fn is_unbroken(&self) -> bool {
         self.segments.iter().copied().eq(self.expected())
