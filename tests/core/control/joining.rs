@@ -392,5 +392,5 @@ fn a_joining_node_says_when_a_seed_is_in_another_cluster() {
     net.cut.clear();
     assert!(net.run_until(seconds(70.0), told));
     let findings = net.machine(late).doctor();
-    assert!(findings.iter().any(|it| it.next.contains("Unless a seed is wrong")), "{findings:?}");
+    assert!(findings.iter().any(|it| it.next.contains("a seed is wrong: stop")), "{findings:?}");
 }

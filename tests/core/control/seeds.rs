@@ -142,6 +142,7 @@ fn a_wiped_node_without_seeds_says_that_it_is_not_the_member_that_it_was() {
     assert_eq!(health(&net, 0), "degraded");
     assert!(net.machine(0).is_in_place_of_member() && !net.machine(1).is_in_place_of_member());
     let advice = finding(&net, 0, "other-cluster").expect("it is reported").next;
+    assert!(advice.starts_with("Unless it is a detached backup"), "{advice}");
     assert!(advice.contains("stop 10.0.0.1:7400,"), "{advice}");
     assert!(finding(&net, 0, "only-copy").is_none(), "adding nodes would be the contrary advice");
     net.run(30.0);

@@ -71,7 +71,7 @@ impl ClusterSeen {
         };
         if self.size.is_some_and(|size| size.members == 1) {
             format!(
-                "Unless a seed is wrong: stop {addr}, move its directory away, start it with {flags}, \
+                "Unless it is a detached backup or a seed is wrong: stop {addr}, move its directory away, start it with {flags}, \
                  then `ringdove import OLD-DIRECTORY --endpoint {to}`."
             )
         } else {

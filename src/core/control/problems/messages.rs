@@ -12,7 +12,7 @@ use crate::control::gossip::two_rings;
 use crate::control::ring_analysis::member_names::{counted, doctor_at, listed};
 
 const ALL_MEMBERS_NEEDED: &str =
-    "Bring back the members that are down, or remove them from the ring.";
+    "Bring back the members that do not answer, or remove them from the ring.";
 
 /// A problem in words. Each part is one or two sentences, or empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -113,7 +113,7 @@ impl Problem {
                             force_epoch(left).in_backticks()
                         ),
                         [] => format!(
-                            "Start members until most answer. If most are gone for good: {}.",
+                            "Mend the network, or start members until most answer. If most are gone for good: {}.",
                             force_epoch(left).in_backticks()
                         ),
                         _ => format!("{} {} running: mend the connection first.", listed(running), are(running)),
@@ -257,7 +257,7 @@ impl Problem {
                     .remedy("Give both the same secret file. A node that was started without one must be restarted.")
             }
             Problem::Down { name, addr, back } => {
-                Words::fact(format!("{name} ({addr}) is down.")).remedy(back.words())
+                Words::fact(format!("{name} ({addr}) is down or cut off.")).remedy(back.words())
             }
             Problem::Stopped { name, addr, back } => {
                 Words::fact(format!("{name} ({addr}) is down: it was stopped."))
@@ -266,7 +266,7 @@ impl Problem {
             Problem::LinkDown { name, addr, is_relayed: false } => {
                 Words::fact(format!("{name} ({addr}) is unreachable from this node."))
                     .effect("No other member confirms that it answers, so this node may be cut off.")
-                    .remedy(format!("Check the network between this node and {addr}."))
+                    .remedy(format!("Check the network between this node and {addr}, and the --advertise of both."))
             }
             Problem::LinkDown { name, addr, is_relayed: true } => Words::fact(format!(
                 "{name} ({addr}) is unreachable from this node, but not from others."

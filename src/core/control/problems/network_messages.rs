@@ -4,6 +4,7 @@
 
 use ringdove_protocol::wire::datagram::JoinRefusal;
 
+use super::ClusterSeen;
 use super::kinds::Problem;
 use crate::control::founding::cluster_name;
 
@@ -21,6 +22,12 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
                 true if theirs.addr == kept.addr => ours.merge_into(kept),
                 true => theirs.merge_into(kept),
             };
+            // Importing a backup that is only being tried would bring deleted keys back.
+            let is_alone = |it: &ClusterSeen| it.size.is_some_and(|size| size.members == 1);
+            let detached = match is_alone(theirs) || is_alone(ours) {
+                true => " Run detached backups without seeds.",
+                false => "",
+            };
             [
                 format!(
                     "{} belongs to another cluster, {}{named}, with {}.",
@@ -29,7 +36,7 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
                     theirs.contents()
                 ),
                 format!(
-                    "This cluster, {}, has {}. The two share no data.",
+                    "This cluster, {}, has {}. The two share no data.{detached}",
                     ours.id,
                     ours.contents()
                 ),
