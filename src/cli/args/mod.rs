@@ -101,7 +101,8 @@ pub struct Cli {
 /// Flags that every command takes.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Common {
-    /// The node to ask, HOST:PORT; any node will do. Several, with commas, are tried in order
+    /// The node to ask, HOST:PORT; any node will do. Several, with commas, are tried in order.
+    /// If the default fails, commands on keys try RINGDOVE_SEEDS
     #[arg(
         long,
         global = true,
