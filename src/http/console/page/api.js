@@ -38,6 +38,9 @@ import { hex, percentEncoded } from './bytes.js';
  *   warnings: {text: string}[], members: {name: string, zone: string, fate: string, slots: number, slots_after: number}[]}} Plan
  */
 
+/** Names the console in the history of the keys that it deletes. */
+const WRITER = { 'ringdove-writer': 'console' };
+
 let token = '';
 /** The node of the demo that gets the requests. */
 let node = '';
@@ -179,7 +182,7 @@ export async function write(key, seen, body, { level, ttl, expiresAt, writer = '
 
 /** @type {(key: Key, contexts: string[], level: string) => Promise<void>} */
 async function removeCovered(key, contexts, level) {
-  for (const context of contexts) await request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'DELETE', headers: { 'ringdove-context': context } });
+  for (const context of contexts) await request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'DELETE', headers: { 'ringdove-context': context, ...WRITER } });
 }
 
 /** @type {(seen: Read) => string[]} */
@@ -192,7 +195,7 @@ export const remove = (key, seen, level) => removeCovered(key, contextsOf(seen),
  * Deletes whatever the replicas have now. A counter or a collection has no context to limit that.
  * @type {(key: Key, level?: string) => Promise<unknown>}
  */
-export const removeAll = (key, level) => request(`v1/kv/${pathOf(key)}${level ? `?w=${level}` : ''}`, { method: 'DELETE' });
+export const removeAll = (key, level) => request(`v1/kv/${pathOf(key)}${level ? `?w=${level}` : ''}`, { method: 'DELETE', headers: WRITER });
 
 /**
  * Gives the values that `seen` has a new TTL. An empty one means that they never expire.

@@ -58,10 +58,10 @@ function memberTable(members, nodes, findings) {
 }
 
 /**
- * The node calls a member down when it gets no heartbeats, but that member may only be cut off.
+ * A node gets no heartbeats from a member that is down, but neither from one that is only cut off.
  * @type {(text: string) => string}
  */
-const cautious = (text) => text.replace(/ is down\.$/, ' is unreachable: it is down or cut off.').replace('down nodes', 'unreachable nodes');
+const cautious = (text) => text.replace(/ is down( or cut off)?\.$/, ' is unreachable: it is down or cut off.').replace('down nodes', 'unreachable nodes');
 
 /**
  * The health. If unreachable members leave partitions without a quorum, it begins with what still works.
@@ -80,6 +80,7 @@ function banner({ health, waiting, missing, sentences: [headline = ''], partitio
     available.length > 0 && `Reads and writes go on without a quorum in the available bucket${available.length > 1 ? 's' : ''} ${available.join(', ')}.`,
     local,
     `${available.length ? 'In other buckets, a' : 'A'} key without a quorum can be read at level \`one\` or with \`--available\`, if one of its replicas is reachable.`,
+    'A write that is not strict succeeds if enough nodes can stand in for the missing replicas.',
   ].filter(Boolean).join(' '));
 }
 
@@ -114,7 +115,7 @@ export async function showCluster(view) {
         status.conflicts_final === false && ' so far (not final)', ` · as seen from ${node}`),
       html('div', {},
         banner(status, findings, policies),
-        missing.length > 0 && notice('warn', `This is the view from ${node}, which gets no answer from ${missing.join(', ')}. They may be down or stalled, or may be serving on the other side of a split. The figures leave out what only they have.`),
+        missing.length > 0 && notice('warn', `This is the view from ${node}, which gets no answer from ${missing.join(', ')}. ${missing.length > 1 ? 'They' : 'It'} may be down or stalled, or may be serving on the other side of a split. The figures leave out what only ${missing.length > 1 ? 'they have' : 'it has'}.`),
         rebalancing(status)),
       plots(),
       html('div', { class: 'beside' }, drawRing(ring, members), memberTable(members, nodes, findings)),
@@ -122,7 +123,7 @@ export async function showCluster(view) {
       html('h2', {}, 'Problems'),
       findings.every(({ grade }) => grade === 'fine') && html('p', { class: 'card' }, 'Nothing needs attention.'),
       ...findings.map(({ grade, what, next }) => html('div', { class: TONES[grade] ? `notice ${TONES[grade]}` : 'notice quiet' }, ...sentence(cautious(what)),
-        html('div', { class: 'next' }, what.endsWith(' is down.') && 'If it runs, check the network. Otherwise: ', ...sentence(next)))),
+        html('div', { class: 'next' }, / is down( or cut off)?\.$/.test(what) && 'If it runs, check the network. Otherwise: ', ...sentence(next)))),
     ];
   });
 }

@@ -42,7 +42,7 @@ export function graph(writes, ancestor) {
     const seen = parents.flatMap((parent) => boxes.get(parent) ?? []);
     if (!seen.length && ancestor?.sides.some((side) => side.dot === dot)) seen.push(...roots);
     // Writers that had read the same earlier writes share one box for them.
-    if (earlier && !seen.length) seen.push(boxes.get(`earlier ${earlier}`) ?? place(`earlier ${earlier}`, false, ['Earlier writes', earlier, ancestor ? 'of other keys, or deleted' : 'no longer stored'], []));
+    if (earlier && !seen.length) seen.push(boxes.get(`earlier ${earlier}`) ?? place(`earlier ${earlier}`, false, ['Earlier writes', earlier, ancestor ? 'of other keys, or deleted' : 'no longer current'], []));
     const when = `${written_at.slice(11, 23)}Z${seen.length ? '' : ', had read nothing'}`;
     place(dot, live, [`${label}  ${value ?? '(binary)'}`, `by ${written_by} via ${via}`, when], seen);
   }

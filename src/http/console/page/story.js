@@ -21,8 +21,8 @@ const POLL_MS = 250;
 
 /** @type {api.Read} The cart as both devices have read it before the split. */
 let original;
-/** Whether each cart has ended as the story tells it. */
-const isAsTold = { ann: true, bob: true };
+/** Whether the conflict has arisen, and each cart has ended, as the story tells it. */
+const isAsTold = { conflict: true, ann: true, bob: true };
 
 /** @type {(what: string, isDone: () => Promise<boolean>) => Promise<void>} */
 async function until(what, isDone) {
@@ -150,7 +150,8 @@ async function change(controls) {
 async function heal(controls) {
   await repair(controls);
   // A quorum could consist of one side's replicas, and those may not have caught up yet.
-  await api.read(CART, 'all');
+  const { values } = await api.read(CART, 'all');
+  isAsTold.conflict = values.map(({ value }) => value?.match(/\w+/g)?.join()).sort().join(' ') === 'items,tea,bread items,tea,jam,milk';
   return keyAddress(CART.bucket, CART.key);
 }
 
@@ -180,8 +181,16 @@ async function showMap(controls) {
 export const STEPS = [
   { label: 'Split the network', run: split, text: 'Ann has tea and jam in her cart. Her phone uses the zone east, and her laptop the zone west. Cut all links between the two.' },
   { label: 'Change the cart on both sides', run: change, text: 'Neither zone reaches the other, but the bucket of the carts has the policy “available”, so both take writes. Let the phone add milk, and the laptop replace the jam by bread.' },
-  { label: 'Heal the network', run: heal, text: 'Both writes were accepted. This is the view from the west, which knows nothing of the milk.' },
-  { label: 'Resolve the conflict', run: resolve, text: 'Neither writer had seen the other, so both values were kept. The phone’s cart still has jam, but the common ancestor shows that the laptop removed it. Merge them into one cart.' },
+  { label: 'Heal the network', run: heal, text: 'Both writes were accepted. As long as the split lasts, the west knows nothing of the milk, and the east nothing of the bread.' },
+  {
+    label: 'Resolve the conflict',
+    run: resolve,
+    get text() {
+      return isAsTold.conflict
+        ? 'Neither writer had seen the other, so both values were kept. The phone’s cart still has jam, but the common ancestor shows that the laptop removed it. Merge them into one cart.'
+        : 'You have changed the cart during the split. Each value that no later write had seen was kept. If there are several, merge them into one cart.';
+    },
+  },
   {
     label: 'See a cart that merged by itself',
     run: showMap,
