@@ -38,6 +38,17 @@ pub(super) fn bytes_per_second(text: &str) -> Option<u64> {
     bytes(text).or_else(|| amount(text, &BITS))
 }
 
+/// Parses an argument that is a size, or a number of bytes.
+pub(super) fn size_argument(text: &str) -> Result<u64, &'static str> {
+    text.parse().ok().or_else(|| bytes(text)).ok_or("write it like 4096, 500MB or 1GiB")
+}
+
+/// Parses an argument that is a rate above zero, or a number of bytes per second.
+pub(super) fn rate_argument(text: &str) -> Result<u64, &'static str> {
+    let rate = text.parse().ok().or_else(|| bytes_per_second(text));
+    rate.filter(|rate| *rate > 0).ok_or("write a rate above zero, like 50MB, 64MiB or 200Mbps")
+}
+
 fn amount(text: &str, units: &[(&str, f64)]) -> Option<u64> {
     let in_unit = |(unit, bytes): &(&str, f64)| {
         Some(text.strip_suffix(unit)?.trim_end().parse::<f64>().ok()? * bytes)

@@ -6,22 +6,30 @@ use serde::Serialize;
 
 use super::paint::Paint;
 use super::values::{LiveValue, ValueJson, key_command};
+use super::words::is_json_document;
 use super::words::{preview, time, wrapped};
-use crate::merge::{Lists, MergeError, changes, merge_by_history};
+use crate::merge::{Lists, MergeError, changes, merge_by_history, union_of};
+use bytes::Bytes;
 
 /// The command that merges the siblings of a key, if they are JSON. With a common ancestor it keeps
 /// removals too. It begins with the values as they are then, so it discards none unseen.
 pub(crate) fn merge_command(
     key: &Key,
     ancestry: Option<&Ancestry>,
-    are_json: bool,
+    can_unite: bool,
 ) -> Option<String> {
     let merges = [(Lists::Exact, "--merge json"), (Lists::KeepingAdditions, "--merge json-lists")];
     let works = |lists| ancestry.is_some_and(|it| merge_by_history(it, lists).is_ok());
     let flags = merges.into_iter().find(|(lists, _)| works(*lists)).map(|(_, flags)| flags);
     let has_ancestor = ancestry.is_some_and(|it| it.ancestors.is_some());
-    let flags = flags.or((are_json && !has_ancestor).then_some("--merge json-union"))?;
+    let flags = flags.or((can_unite && !has_ancestor).then_some("--merge json-union"))?;
     Some(key_command("siblings resolve", key, flags))
+}
+
+/// Whether these values are JSON documents that `--merge json-union` can merge.
+pub(crate) fn can_unite(values: &[Bytes]) -> bool {
+    let is_json = |value: &Bytes| is_json_document(value, value.len() as u64);
+    values.iter().all(is_json) && union_of(values, None).is_ok()
 }
 
 /// What the sibling with an index has changed since the common ancestor. If it shares a later ancestor

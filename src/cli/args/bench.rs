@@ -60,7 +60,7 @@ pub(crate) struct BenchArgs {
         env = "RINGDOVE_BENCH_VALUE_BYTES",
         hide_env = true,
         default_value_t = 100,
-        value_parser = clap::value_parser!(u32).range(0..=ringdove_protocol::key::VALUE_BYTES_MAX as i64)
+        value_parser = value_size
     )]
     pub value_bytes: u32,
     /// Number of different keys, chosen evenly unless --zipf is given
@@ -177,4 +177,11 @@ fn seconds(text: &str) -> Result<Duration, String> {
         Ok(_) => Err("more than 0 and at most 86400 seconds are needed".to_owned()),
         Err(_) => positive_duration(text),
     }
+}
+
+fn value_size(text: &str) -> Result<u32, String> {
+    let bytes = crate::cli::units::size_argument(text)?;
+    let most = ringdove_protocol::key::VALUE_BYTES_MAX as u32;
+    let fitting = u32::try_from(bytes).ok().filter(|bytes| *bytes <= most);
+    fitting.ok_or_else(|| format!("a value has at most {most} bytes"))
 }

@@ -22,7 +22,7 @@ const RISKY_COMMANDS: [&str; 10] = [
 
 /// The names that other stores use for a command, and Ringdove's names for it. The first that exists at
 /// the place is suggested.
-const SYNONYMS: [(&[&str], &[&str]); 15] = [
+const SYNONYMS: [(&[&str], &[&str]); 18] = [
     (&["serve", "server", "run"], &["start"]),
     (&["incr"], &["counter"]),
     (&["hash", "hset"], &["map"]),
@@ -32,7 +32,10 @@ const SYNONYMS: [(&[&str], &[&str]); 15] = [
     (&["rm", "remove", "delete"], &["delete", "remove", "unset", "leave"]),
     (&["decommission", "removenode"], &["leave"]),
     (&["expireat", "renew", "touch"], &["expire"]),
-    (&["info", "health"], &["status"]),
+    (&["info", "health", "ping"], &["status"]),
+    (&["exists"], &["get"]),
+    (&["snapshot", "save"], &["backup"]),
+    (&["create"], &["set"]),
     (&["nodes"], &["members"]),
     (&["ls", "list", "scan"], &["keys", "list"]),
     (&["dump"], &["export"]),
@@ -53,7 +56,7 @@ struct Tip {
     text: &'static str,
 }
 
-const TIPS: [Tip; 8] = [
+const TIPS: [Tip; 10] = [
     Tip {
         words: &["conflicts", "conflict"],
         after: &["ringdove"],
@@ -62,7 +65,18 @@ const TIPS: [Tip; 8] = [
     Tip {
         words: &["resolve", "merge"],
         after: &["ringdove"],
-        text: "to resolve a conflict, use 'ringdove siblings resolve KEY'",
+        text: "to resolve a conflict, use 'ringdove siblings show KEY', which prints the ways to merge",
+    },
+    Tip {
+        words: &["ttl"],
+        after: &["ringdove"],
+        text: "to see when a key expires, use 'ringdove get KEY -o json'; \
+               to change that, use 'ringdove expire KEY TIME'",
+    },
+    Tip {
+        words: &["repair"],
+        after: &["ringdove"],
+        text: "replicas repair each other by themselves; to see what is behind, use 'ringdove doctor'",
     },
     Tip {
         words: &["delete", "drop", "rm", "remove"],
@@ -111,6 +125,8 @@ pub(super) fn suggest_command(error: &mut Error, parent: &Command) {
     else {
         return;
     };
+    // Redis commands are often typed in capitals.
+    let typed = typed.to_lowercase();
     let mut similar = match error.remove(ContextKind::SuggestedSubcommand) {
         Some(ContextValue::Strings(names)) => names,
         Some(ContextValue::String(name)) => vec![name],
@@ -119,6 +135,11 @@ pub(super) fn suggest_command(error: &mut Error, parent: &Command) {
     similar.retain(|name| !RISKY_COMMANDS.contains(&name.as_str()) || is_near_miss(&typed, name));
     if similar.iter().any(|name| is_near_miss(&typed, name)) {
         similar.retain(|name| is_near_miss(&typed, name));
+    }
+    if parent.find_subcommand(&typed).is_some() {
+        // `set` is for sets, whereas Redis's SET writes a plain value.
+        let is_plain_write = typed == "set" && parent.find_subcommand("put").is_some();
+        similar = vec![if is_plain_write { "put".to_owned() } else { typed.clone() }];
     }
     if let Some(tip) = tip(&typed, parent) {
         set_tip(error, tip.to_owned());
@@ -164,7 +185,7 @@ pub(super) fn suggest_argument(error: &mut Error, command: &Command) -> bool {
         "--replication-factor" | "--replicas" | "--rf" if has(&"copies") => {
             Some("for the number of replicas, use '--copies'".to_owned())
         }
-        "-p" | "--port" | "--host" | "--address" if has(&"listen") => {
+        "-p" | "--port" | "--host" | "--address" | "--bind" if has(&"listen") => {
             Some("for the address of the node, use '--listen HOST:PORT'".to_owned())
         }
         "-p" | "--port" | "--host" | "--address" => {
@@ -173,6 +194,9 @@ pub(super) fn suggest_argument(error: &mut Error, command: &Command) -> bool {
         "--join" | "--peers" if has(&"seeds") => Some(JOIN_TIP.to_owned()),
         "--prefix" if command.get_positionals().any(|arg| arg.get_id() == "prefix") => {
             Some(format!("the prefix needs no flag: 'ringdove {} PREFIX'", command.get_name()))
+        }
+        "--prefix" if command.get_name() == "get" => {
+            Some("to read all keys with a prefix, use 'ringdove export PREFIX'".to_owned())
         }
         word => tip(word, command).map(str::to_owned),
     };
@@ -258,7 +282,17 @@ mod tests {
                 ],
             ),
             ("conflicts", &["ringdove siblings list"]),
-            ("resolve cart", &["ringdove siblings resolve KEY"]),
+            ("resolve cart", &["ringdove siblings show KEY"]),
+            ("GET k", &["get"]),
+            ("SET k v", &["put"]),
+            ("exists k", &["get"]),
+            ("ping", &["status"]),
+            ("snapshot save", &["backup"]),
+            ("bucket create carts", &["set"]),
+            ("repair", &["ringdove doctor"]),
+            ("ttl k", &["ringdove get KEY -o json", "ringdove expire KEY TIME"]),
+            ("get user: --prefix", &["ringdove export PREFIX"]),
+            ("start --bind 0.0.0.0", &["--listen HOST:PORT"]),
             ("serve", &["start"]),
             ("start --replication-factor 3", &["--copies"]),
             ("start --port 7401", &["--listen HOST:PORT"]),
@@ -275,6 +309,16 @@ mod tests {
         ] {
             assert_eq!(suggested(line), forms, "{line}");
         }
+    }
+
+    #[test]
+    fn sizes_and_rates_take_units() {
+        for line in ["plan rebalance --rate 50Mbps --data 1GiB", "bench --value-bytes 1KiB"] {
+            let words = format!("ringdove {line}");
+            assert!(parse(words.split(' ').map(OsString::from)).is_ok(), "{line}");
+        }
+        assert!(error("plan rebalance --rate 0").to_string().contains("200Mbps"));
+        assert!(error("bench --value-bytes 9MiB").to_string().contains("at most 8388608"));
     }
 
     #[test]

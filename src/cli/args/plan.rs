@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::{positive_duration, switch};
+use crate::cli::units::{rate_argument, size_argument};
 use crate::render::COPY_RATE;
 
 const PLAN_EXAMPLES: &str = "\
@@ -26,10 +27,10 @@ of a member as its seed.";
 #[derive(Debug, Clone, Args)]
 #[command(after_help = PLAN_EXAMPLES)]
 pub(crate) struct PlanArgs {
-    /// Size of one copy of all data, in bytes; its size now, if this is not given
-    #[arg(long, value_name = "BYTES", env = "RINGDOVE_PLAN_DATA", hide_env = true, global = true)]
+    /// Size of one copy of all data, in bytes or like 1GiB; its size now, if this is not given
+    #[arg(long, value_name = "BYTES", env = "RINGDOVE_PLAN_DATA", hide_env = true, global = true, value_parser = size_argument)]
     pub data: Option<u64>,
-    /// Bytes per second that a member copies or sends
+    /// Bytes per second that a member copies or sends, or a rate like 200Mbps
     #[arg(
         long,
         value_name = "BYTES",
@@ -37,7 +38,7 @@ pub(crate) struct PlanArgs {
         hide_env = true,
         global = true,
         default_value_t = COPY_RATE,
-        value_parser = clap::value_parser!(u64).range(1..)
+        value_parser = rate_argument
     )]
     pub rate: u64,
     /// The change to plan

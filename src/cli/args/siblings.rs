@@ -12,7 +12,8 @@ use crate::render::words::parse_ttl;
 const SIBLINGS_EXAMPLES: &str = "\
 Examples:
   ringdove siblings list                          keys with conflicting values
-  ringdove siblings show cart/ann                 the values, and the command that keeps one
+  ringdove siblings show cart/ann                 the values, and the ways to merge them
+  ringdove siblings resolve cart/ann --merge json-union
   ringdove siblings resolve cart/ann --edit       merge them by hand
   ringdove siblings resolve cart/ann --value '[\"tea\",\"milk\"]'
 
@@ -84,9 +85,9 @@ ringdove siblings resolve [OPTIONS] <KEY> --pick <N|DOT|latest>
 
 const RESOLVE_EXAMPLES: &str = "\
 Examples:
-  ringdove siblings resolve cart/ann --pick DOT --seen DOT,DOT
-  ringdove siblings resolve cart/ann --value '[\"tea\",\"milk\"]'
   ringdove siblings resolve cart/ann --merge json
+  ringdove siblings resolve cart/ann --value '[\"tea\",\"milk\"]'
+  ringdove siblings resolve cart/ann --pick DOT --seen DOT,DOT
   ringdove siblings resolve --all --merge json --dry-run
   ringdove siblings resolve --prefix session/ --pick latest
   ringdove siblings resolve cart/ann --value - < merged.json

@@ -22,6 +22,15 @@ use crate::cli::words::list;
 /// The most keys in a page.
 pub(in crate::cli) const PAGE_KEYS: u32 = 2_000;
 
+/// The advice for a prefix that [`is_like_pattern`].
+pub(in crate::cli) const NO_PATTERN: &str =
+    "It is not a pattern, so leave out everything from * or ? on";
+
+/// Whether a prefix may have been meant as a pattern of Redis's `KEYS`.
+pub(in crate::cli) fn is_like_pattern(prefix: &[u8]) -> bool {
+    prefix.iter().any(|byte| b"*?".contains(byte))
+}
+
 /// The keys that a command wants.
 #[derive(Debug, Clone)]
 pub(in crate::cli) struct KeyRange {

@@ -20,7 +20,7 @@ use ringdove_protocol::wire::{Ancestry, Explanation, ReplicaInfo};
 
 use self::reasons::reasons;
 use self::timeline::timeline;
-use super::{ancestor_text, merge_command, pick_first_command, resolve_command};
+use super::{ancestor_text, can_unite, merge_command, pick_first_command, resolve_command};
 use crate::render::columns::{columns, folded};
 use crate::render::paint::Paint;
 use crate::render::words::{count, day, is_json_document, list, wrapped};
@@ -85,10 +85,14 @@ pub(crate) fn explain_text(
         let mut live = Vec::from_iter(history.values.iter().filter(|it| it.live));
         live.sort_by_key(|it| it.label != "#1");
         let seen = Vec::from_iter(live.iter().map(|it| it.shown.dot.as_str()));
-        let are_json = live.iter().all(|it| is_json_document(&it.shown.head, it.shown.len));
+        // Of long values only the beginning is known, so their merge cannot be tried.
+        let unites = match live.iter().all(|it| it.shown.head.len() as u64 == it.shown.len) {
+            true => can_unite(&Vec::from_iter(live.iter().map(|it| it.shown.head.clone().into()))),
+            false => live.iter().all(|it| is_json_document(&it.shown.head, it.shown.len)),
+        };
         let by_hand =
             [pick_first_command(key, &seen), resolve_command(key, "--value MERGED", &seen)];
-        let commands = merge_command(key, ancestry, are_json).into_iter().chain(by_hand);
+        let commands = merge_command(key, ancestry, unites).into_iter().chain(by_hand);
         let commands = Vec::from_iter(commands.map(|it| complete(&it)));
         let _ = writeln!(text, "\n{} {}", paint.bold("next:"), commands.join("\n      "));
     }

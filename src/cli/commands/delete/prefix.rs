@@ -20,7 +20,7 @@ use crate::cli::output::Output;
 use crate::cli::output::confirm::confirm;
 use crate::cli::render;
 use crate::cli::requests::key_pages::{
-    KeyPages, KeyRange, PAGE_KEYS, bounds_of, no_space, progress,
+    KeyPages, KeyRange, NO_PATTERN, PAGE_KEYS, bounds_of, is_like_pattern, no_space, progress,
 };
 use crate::cli::words::count;
 
@@ -55,6 +55,9 @@ pub(crate) async fn delete_prefix(
     let (keys, found) = collect(&client, &mut pages, output).await?;
     if found == 0 && bucket == DEFAULT_BUCKET && range.prefix.contains(&b'/') {
         output.note("no key of the bucket default has this prefix; name another bucket with -b");
+    }
+    if found == 0 && is_like_pattern(&range.prefix) {
+        output.note(&format!("no key has this prefix. {NO_PATTERN}"));
     }
     if found > 0 && !args.yes {
         let parts = [

@@ -24,7 +24,7 @@ use crate::cli::input::is_plain_line;
 use crate::cli::output::Output;
 use crate::cli::render;
 use crate::cli::requests::key_pages::{
-    KeyPages, KeyRange, PAGE_KEYS, bounds_of, no_space, progress,
+    KeyPages, KeyRange, NO_PATTERN, PAGE_KEYS, bounds_of, is_like_pattern, no_space, progress,
 };
 use crate::cli::words::count;
 
@@ -72,10 +72,8 @@ pub(crate) async fn keys(
     }
     pages.check("the keys of all other members are listed")?;
     printer.check()?;
-    if printer.is_empty && args.prefix.as_encoded_bytes().iter().any(|byte| b"*?".contains(byte)) {
-        output.note(
-            "no key has this prefix. It is not a pattern, so leave out everything from * or ? on",
-        );
+    if printer.is_empty && is_like_pattern(args.prefix.as_encoded_bytes()) {
+        output.note(&format!("no key has this prefix. {NO_PATTERN}"));
     }
     Ok(Exit::Ok)
 }

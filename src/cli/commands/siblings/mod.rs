@@ -116,9 +116,8 @@ async fn show_one(
         }));
     }
     if all > 1 {
-        let is_json = |bytes: &[u8]| render::words::is_json_document(bytes, bytes.len() as u64);
-        let are_json = got.values.iter().all(|(_, value)| is_json(&value.bytes));
-        let merge = render::merge_command(&key, ancestry.as_ref(), are_json);
+        let values = Vec::from_iter(got.values.iter().map(|(_, value)| value.bytes.clone()));
+        let merge = render::merge_command(&key, ancestry.as_ref(), render::can_unite(&values));
         let seen = shown.dots();
         let commands = merge.into_iter().chain([
             render::pick_first_command(&key, &seen),

@@ -14,6 +14,7 @@ use crate::cli::connection::{Client, key_bytes};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
+use crate::cli::requests::key_pages::{NO_PATTERN, is_like_pattern};
 use crate::cli::{render, words};
 
 /// Watches all keys with a prefix.
@@ -26,6 +27,11 @@ pub(super) async fn watch_prefix(
     let prefix = key_bytes(args.encoding, prefix.as_encoded_bytes())?;
     // The bucket and the prefix have the limits of a key, except that the prefix may be empty.
     Key::new(args.bucket.name(), if prefix.is_empty() { b"k" } else { &prefix })?;
+    if is_like_pattern(&prefix) {
+        output.note(&format!(
+            "only keys that begin with exactly this prefix are watched. {NO_PATTERN}"
+        ));
+    }
     let (file, cursor) = match args.cursor_file.as_deref().map(CursorFile::open).transpose()? {
         Some((file, saved)) => (Some(file), saved),
         None => (None, args.cursor.clone()),

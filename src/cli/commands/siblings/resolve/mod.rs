@@ -146,7 +146,7 @@ pub(super) async fn resolve(
             (None, None) => {
                 return Err(CliError::usage(
                     "no value was chosen",
-                    "add --pick, --value, --merge or --edit",
+                    "add --merge, --edit, --value or --pick",
                 ));
             }
         }
