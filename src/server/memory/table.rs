@@ -90,7 +90,8 @@ impl MemoryPart {
             MemoryPart::UnsavedIndex => Share { divisor: 16, least: 0, most: u64::MAX },
             MemoryPart::LogTail => Share { divisor: 64, least: 0, most: 32 * MIB },
             MemoryPart::Requests => Share { divisor: 16, least: 32 * MIB, most: 256 * MIB },
-            MemoryPart::ClientBuffers => Share { divisor: 16, least: 32 * MIB, most: 256 * MIB },
+            // Only five eighths are for unfinished requests, of which releases up to 0.1.3 take 256 MiB.
+            MemoryPart::ClientBuffers => Share { divisor: 16, least: 32 * MIB, most: 512 * MIB },
             MemoryPart::Lanes => Share { divisor: 16, least: 48 * MIB, most: 256 * MIB },
             MemoryPart::Hints => Share { divisor: 16, least: 0, most: 1024 * MIB },
             MemoryPart::Journals => Share { divisor: 64, least: 0, most: 16 * MIB },
@@ -236,6 +237,7 @@ mod tests {
         let settings = defaults(16 << 30, 1);
         assert_eq!(settings.limit(MemoryPart::KeyCache), 8 << 30);
         assert_eq!(settings.limit(MemoryPart::Requests), 256 * MIB);
+        assert!(settings.limit(MemoryPart::ClientBuffers) / 8 * 5 >= 256 * MIB);
         assert_eq!(settings.limit(MemoryPart::Hints), 1 << 30);
     }
 
