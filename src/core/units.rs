@@ -1,4 +1,4 @@
-//! Amounts in words, for the sentences of nodes and for the command line.
+//! Amounts and lists in words, for the sentences of nodes and for the command line.
 
 /// A size with a binary unit: `312 bytes`, `4.0 KiB`, `1.2 MiB`.
 pub fn size(bytes: u64) -> String {
@@ -16,4 +16,15 @@ pub fn size(bytes: u64) -> String {
         unit += 1;
     }
     format!("{amount:.1} {}", UNITS[unit])
+}
+
+/// The end of a sentence about members that are catching up.
+pub fn until_caught_up(members: &[String]) -> String {
+    // A restart concerns all members that share keys with the node, so more than five are counted.
+    let subject = match members {
+        [only] => format!("{only} has"),
+        [front @ .., last] if members.len() <= 5 => format!("{} and {last} have", front.join(", ")),
+        _ => format!("{} members have", members.len()),
+    };
+    format!("until {subject} finished catching up with other replicas")
 }

@@ -61,7 +61,7 @@ pub(crate) use policies::{
 pub(crate) use rebalancing::{RemainingWork, aborted_copies_text, bars, changed_text};
 pub(crate) use renewals::{parse_conditions, renewed_json, unmet_conditions};
 pub(crate) use ring::{partitions_text, ring_text};
-pub(crate) use siblings::{siblings_caveats, siblings_json, siblings_text, until_caught_up};
+pub(crate) use siblings::{siblings_caveats, siblings_json, siblings_text};
 pub(crate) use status::{StatusDetails, status_json, status_text};
 pub(crate) use top::{DEFAULT_TOP, top_json, top_text};
 pub(crate) use transactions::{StepResult, committed_json};

@@ -1,5 +1,6 @@
 //! `siblings list` as text and JSON.
 
+use ringdove_core::units::until_caught_up;
 use ringdove_protocol::wire::SiblingList;
 
 use super::columns::columns;
@@ -8,9 +9,6 @@ use super::keys::{KeyJson, key_text};
 use super::paint::Paint;
 use super::values::command_with_key;
 use super::words::{count, list};
-
-/// The most members that a sentence names. A restart concerns all that share keys with the node.
-const NAMED_MAX: usize = 5;
 
 /// A table of the keys with conflicting values, and the command that shows the first. `complete`
 /// adds the user's connection flags to that command. For `silent`, see [`siblings_caveats`].
@@ -59,16 +57,6 @@ pub(crate) fn siblings_caveats(answer: &SiblingList, silent: &[String]) -> Vec<S
     let not_final = (!behind.is_empty())
         .then(|| format!("the list of conflicts is not final {}", until_caught_up(&behind)));
     no_answer.into_iter().chain(not_final).collect()
-}
-
-/// The end of a sentence about members that are catching up.
-pub(crate) fn until_caught_up(members: &[String]) -> String {
-    let subject = match members.len() {
-        1 => format!("{} has", list(members)),
-        ..=NAMED_MAX => format!("{} have", list(members)),
-        many => format!("{many} members have"),
-    };
-    format!("until {subject} finished catching up with other replicas")
 }
 
 /// The keys with conflicting values, as an array of `{bucket, key, siblings}`. A key that is not

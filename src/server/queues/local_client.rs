@@ -17,6 +17,7 @@ use super::inbox::{Completion, Mailbox};
 
 /// How many requests may be in flight before callers stop pipelining theirs. It is far below the capacity
 /// of a driver's inbox, and of the memory for requests on the smallest node.
+#[cfg(feature = "http")]
 const PIPELINED_REQUESTS_MAX: usize = 2_048;
 
 /// The in-process requests that are in flight.
@@ -102,6 +103,7 @@ impl LocalClient {
     }
 
     /// How many more requests may be begun by callers that have one in flight already.
+    #[cfg(feature = "http")]
     pub(in crate::server) fn room(&self) -> usize {
         let open = self.lock();
         (PIPELINED_REQUESTS_MAX + open.waits.len()).saturating_sub(open.waiting.len())

@@ -8,13 +8,12 @@ use std::time::Duration;
 use ringdove_core::control::Severity;
 use ringdove_core::shard::event::{Gathered, Origin};
 use ringdove_core::shard::{merge_pages, merge_sorted_pages};
+use ringdove_core::units::until_caught_up;
 use ringdove_protocol::ring::{MemberNumber, Ring};
 use ringdove_protocol::wire::{
     Answer, ClusterAnswer, FailureReason, Finding, HintStats, LogStats, Question, RecoveryState,
     Response, SiblingInfo, SiblingList, Status, TypedKeyPage, legacy,
 };
-
-use crate::render::until_caught_up;
 
 /// The questions for which one driver is gathering answers. Their number is bounded by the clients'
 /// requests in flight.
