@@ -37,7 +37,7 @@ const LAYERS: [(&str, &str); 29] = [
     ("http", "key switch causality ring types wire client render security text"),
     (
         "server",
-        "fields key pack rules causality ring types wire resp lua storage shard control render http rt security dial text timeouts",
+        "fields key pack rules causality ring types wire resp lua storage shard control units render http rt security dial text timeouts",
     ),
     (
         "cli",
