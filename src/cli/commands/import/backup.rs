@@ -17,6 +17,7 @@ use ringdove_client::GetResponse;
 use ringdove_core::storage::{BackupEntry, BackupError, read_entries, salvage_copy};
 use ringdove_io::rt;
 use ringdove_protocol::causality::as_shown;
+use ringdove_protocol::shell;
 use ringdove_protocol::wire::{GetReply, Source};
 
 use crate::cli::args::expiry::now_ms;
@@ -107,9 +108,10 @@ async fn import_salvaged(
             count(unreadable, "unreadable key is", "unreadable keys are")
         ));
     }
-    output.note(
-        "the backup is damaged, so keys may be missing, or have an older state; `ringdove verify` lists the damage",
-    );
+    output.note(&format!(
+        "the backup is damaged, so keys may be missing, or have an older state; `ringdove verify {}` lists the damage",
+        shell::path(&args.source)
+    ));
     import_logs(common, args, scratch.path().to_owned(), shards, output).await
 }
 
