@@ -40,6 +40,7 @@ fn an_unanswered_change_is_reported_as_unknown_and_sent_once() {
             "state: the ring may have changed, or may yet change",
             "ringdove status ",
             "with `plan`",
+            "a member of the majority",
         ] {
             assert!(told.err.contains(part), "{part}: {}", told.err);
         }

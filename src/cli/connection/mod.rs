@@ -368,6 +368,7 @@ impl From<RequestError> for CliError {
                 "look at the ring, and repeat the change only if it was not made:\n\
                  ringdove status   # shows its epoch and pending changes\n\
                  ringdove members  # lists its members and their states\n\
+                 preview a change of the members again with `plan`\n\
                  if this node is cut off, repeat it with the --endpoint of a member of the majority"
                     .to_owned()
             }
