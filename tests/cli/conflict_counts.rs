@@ -17,7 +17,8 @@ fn write_alone(three: &Three, peer: usize, value: &str) {
 fn check_fronts(peer: &Peer) {
     let status = peer.typed("status --wait 10m").with(0).out;
     assert!(!status.contains("none in conflict"), "{status}");
-    assert!(status.contains(&format!("{KEYS} in conflict")) || status.contains("not final"));
+    let has_all = status.contains(&format!("{KEYS} in conflict"));
+    assert!(has_all || status.contains("not final"), "{status}");
 
     let list = peer.typed("siblings list").with(0).out;
     assert!(list.contains(&format!("{KEYS} keys have")) || list.contains("not final"), "{list}");

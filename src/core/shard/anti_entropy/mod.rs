@@ -241,9 +241,16 @@ impl AntiEntropy {
             rounds.map(|it| it + usize::from(counts)).filter(|it| *it <= needed)
         };
         self.rounds_since_return = counted(self.rounds_since_return, !is_busy);
+        // A difference is pulled only once two rounds in a row have fetched the peer's clocks. Under a
+        // steady load there always is one, of writes in flight, so only the first rounds wait for that.
+        let knows_difference = self.rounds.iter().any(|((peer, _), round)| {
+            let differs = round.awaited_since.is_some() || !round.clocks_now.is_empty();
+            differs && round.count <= 2 * CATCH_UP_ROUNDS && core.is_up(*peer)
+        });
         self.rounds_since_cut = if core.can_accept_pages() {
             // The rounds for a replica set change do not go to every peer.
-            counted(self.rounds_since_cut, !is_busy && self.transition_rounds == 0)
+            let counts = !is_busy && !knows_difference && self.transition_rounds == 0;
+            counted(self.rounds_since_cut, counts)
         } else {
             Some(0)
         };
