@@ -45,6 +45,7 @@ mod watch;
 use ringdove_io::rt;
 
 use super::args::{Command, Common, LeaseArgs, LeaseCommand};
+use super::connection::fallback;
 use super::error::CliError;
 use super::exit::Exit;
 use super::output::Output;
@@ -64,6 +65,10 @@ pub(super) fn run(
         Command::Watch(args) => rt::block_on(watch::watch_while_read(common, args, output)),
         asking => rt::block_on(dispatch(common, asking, output)),
     };
+    // After a failure the client may have moved on, but the error is that of the default node.
+    if let Some(note) = fallback::failover_note().filter(|_| ended.is_ok()) {
+        output.note(&note);
+    }
     if ended == Ok(Exit::Ok) {
         ttl::note_long_ttl(command, output);
     }

@@ -2,10 +2,10 @@
 //! errors to those of the command line.
 
 pub(super) mod credentials;
+pub(super) mod fallback;
 
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
-use std::sync::Once;
 use std::time::{Duration, Instant};
 
 use ringdove_client::{ClientError, ClientOptions, RequestError};
@@ -13,14 +13,13 @@ use ringdove_io::rt;
 use ringdove_io::security::Credentials;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::Policies;
-use ringdove_protocol::shell;
 use ringdove_protocol::timeouts::TimeoutFactor;
 use ringdove_protocol::wire::{
     Answer, CommandError, Consistency, FailureCode, FailureReason, Question,
 };
 
 use self::credentials::credentials;
-use super::args::{BucketArgs, Common, DEFAULT_ENDPOINT, KeyArgs, KeyEncoding};
+use super::args::{BucketArgs, Common, KeyArgs, KeyEncoding};
 use super::error::CliError;
 use super::error::type_names::{actual_type, name_type};
 use super::exit::Exit;
@@ -88,46 +87,7 @@ pub(crate) async fn connect_with(
     }
     let endpoints: Vec<String> =
         common.endpoint.iter().map(|endpoint| with_port(endpoint)).collect();
-    let dialler = Dialler::of(common);
-    let seeds = common.seeds.iter().map(|seed| with_port(seed));
-    let seeds = Vec::from_iter(seeds.filter(|seed| !endpoints.contains(seed)));
-    let opened = dialler.clone().open(&endpoints, credentials.clone()).await;
-    if seeds.is_empty() {
-        return Ok(opened?);
-    }
-    if !common.tries_seeds {
-        return opened.map_err(|error| advising_seeds(error, &seeds));
-    }
-    let problem = match opened {
-        Err(error) if is_down(&error) => "does not answer",
-        Ok(client) if client.node().is_some_and(|node| !node.serving) => "serves no requests",
-        opened => {
-            let client = opened?;
-            // The node may be cut off. Unlike the seeds, its members are certainly of its cluster.
-            client.follow_members().await;
-            return Ok(client);
-        }
-    };
-    let client = dialler.open(&[seeds, endpoints].concat(), credentials).await?;
-    // Some commands connect twice.
-    static NOTED: Once = Once::new();
-    NOTED.call_once(|| {
-        let node = client.node().map_or("another node".to_owned(), |node| node.name);
-        let note = format!("{DEFAULT_ENDPOINT} {problem}; using {node} of RINGDOVE_SEEDS");
-        Output::standard(common.output).note(&note);
-    });
-    Ok(client)
-}
-
-/// The error of a command about one node, which does not try the seeds by itself.
-fn advising_seeds(error: RequestError, seeds: &[String]) -> CliError {
-    let is_down = is_down(&error);
-    let mut error = CliError::from(error);
-    if is_down {
-        let others = shell::option("--endpoint", seeds.join(","));
-        error.next = format!("to ask another node of RINGDOVE_SEEDS, add {others}");
-    }
-    error
+    fallback::open(common, endpoints, credentials).await
 }
 
 /// Whether no node was reached at all, as opposed to one that has turned this client away.
@@ -383,56 +343,6 @@ impl From<RequestError> for CliError {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_commands_on_keys_go_on_to_the_seeds() {
-        use crate::server::{Node, NodeConfig};
-
-        let home = tempfile::tempdir().unwrap();
-        let node = Node::start(NodeConfig {
-            listen: ([127, 0, 0, 1], 0).into(),
-            pages: Some(home.path().to_owned()),
-            ..NodeConfig::new(home.path().join("data"))
-        })
-        .unwrap();
-        let connect = |command: &str| {
-            // Nothing listens on this port. It stands for the default endpoint.
-            let line = format!("ringdove {command} --endpoint 127.0.0.1:1 --timeout 1m");
-            let cli = crate::cli::args::parse(line.split(' ').map(Into::into)).unwrap();
-            rt::block_on(connect(&Common { seeds: vec![node.addr().to_string()], ..cli.common }))
-        };
-        assert!(connect("get k").is_ok());
-        let error = connect("status").unwrap_err();
-        assert_eq!(error.exit, Exit::Unreachable);
-        assert!(error.next.ends_with(&format!("add --endpoint {}", node.addr())), "{}", error.next);
-        node.stop();
-    }
-
-    #[test]
-    fn commands_on_keys_go_on_to_the_seeds_if_the_default_node_is_in_no_cluster() {
-        use crate::server::{Node, NodeConfig};
-
-        let home = tempfile::tempdir().unwrap();
-        let start = |name: &str, seeds: Vec<String>| {
-            let config = NodeConfig {
-                listen: ([127, 0, 0, 1], 0).into(),
-                pages: Some(home.path().to_owned()),
-                seeds,
-                ..NodeConfig::new(home.path().join(name))
-            };
-            Node::start(config).unwrap()
-        };
-        let serving = start("serving", Vec::new());
-        let waiting = start("waiting", vec!["127.0.0.1:1".to_owned()]);
-        let line = format!("ringdove get k --endpoint {} --timeout 1m", waiting.addr());
-        let cli = crate::cli::args::parse(line.split(' ').map(Into::into)).unwrap();
-        let common = Common { seeds: vec![serving.addr().to_string()], ..cli.common };
-        rt::block_on(async {
-            let client = connect(&common).await.unwrap();
-            assert!(client.get(&Key::text("b", "k").unwrap()).await.unwrap().values.is_empty());
-        });
-        [serving, waiting].into_iter().for_each(Node::stop);
-    }
 
     #[test]
     fn only_a_slow_lookup_is_blamed_on_the_name_server() {
