@@ -66,6 +66,9 @@ test('on a phone, the story goes on whichever buttons are used, and starts again
     assert.ok(left.y === right.y && left.x >= 0 && right.x + right.width <= width - 16, selector);
   }
   assert.match((await page.locator('.graph .live .head').allTextContents()).join(), /milk.*bread/);
+  await page.setViewportSize({ width: 740, height: width });
+  await page.locator('.graph .live rect[width="270"]').first().waitFor();
+  await page.setViewportSize({ width, height: 740 });
   await press(page, 'Keep this value');
   await page.getByText('The key has one value').waitFor();
   await play(page, 'Resolve the conflict');
@@ -94,6 +97,8 @@ test('the story is told after the viewed node and a whole zone have left', async
   assert.deepEqual(await values(page), ['tea,jam,milk', 'tea,bread']);
   await play(page, 'Resolve the conflict', 'See a cart that merged by itself');
   await page.getByText('Bob has three teas').waitFor();
+  const outside = await page.locator('.controls .node', { hasText: 'no member' }).locator('strong').allTextContents();
+  assert.deepEqual(outside, ['a', 'd', 'e']);
   // A node that has left has no ring to show.
   for (const error of errors.splice(0)) assert.match(error, /status of 503/);
 });

@@ -194,6 +194,12 @@ impl Nodes {
         self.instances[at].node.is_some()
     }
 
+    /// Whether a node runs without a ring, because it has left the cluster or has not joined it yet.
+    #[cfg(feature = "http")]
+    pub(super) fn is_outside(&self, at: usize) -> bool {
+        self.instances[at].node.as_ref().is_some_and(|node| !node.is_serving())
+    }
+
     /// The positions of all nodes.
     pub(super) fn all(&self) -> Range<usize> {
         0..self.instances.len()

@@ -75,6 +75,8 @@ struct NodeState<'a> {
     zone: &'a str,
     address: SocketAddr,
     running: bool,
+    /// Whether the node runs, but is no member.
+    outside: bool,
     slow: bool,
     /// The nodes to which the link is cut.
     cut: Vec<&'a str>,
@@ -219,6 +221,7 @@ impl WebDemo {
                 zone: nodes.zone(at),
                 address,
                 running: nodes.runs(at),
+                outside: nodes.is_outside(at),
                 slow: nodes.links().delay(address).is_some(),
                 cut: cut.map(|other| nodes.name(other)).collect(),
             }

@@ -31,7 +31,7 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {{id: string, time_ms: number, keys: number | null, disk_bytes: number | null, disk_free_bytes: number | null, hints_pending: number,
  *   copied_bytes: number, requests_ok: number, requests_failed: number, latency_bounds: number[], latency_counts: number[]}} Figures
  * @typedef {{id: string, figures: Figures | null}} MemberFigures
- * @typedef {{name: string, zone: string, running: boolean, slow: boolean, cut: string[]}} DemoNode
+ * @typedef {{name: string, zone: string, running: boolean, outside: boolean, slow: boolean, cut: string[]}} DemoNode
  * @typedef {{nodes: DemoNode[], load: boolean}} DemoState
  * @typedef {number | Record<string, number>} Copies
  * @typedef {{id: string, rows: number, rows_at_risk: number, bytes_copied: number | null, seconds: number | null, copies_before: Copies, copies_after: Copies,

@@ -75,12 +75,13 @@ function network() {
     const angle = ((zone.indexOf(node) + 0.5) / zone.length - 0.5) * 2.6;
     return { ...node, x: Math.cos(angle) * (node.zone === ZONES[0] ? -95 : 95), y: Math.sin(angle) * 54 };
   });
-  const links = placed.flatMap((a, at) => placed.slice(at + 1).map((b) =>
+  const members = placed.filter(({ outside }) => !outside);
+  const links = members.flatMap((a, at) => members.slice(at + 1).map((b) =>
     svg('path', { d: `M${a.x} ${a.y}L${b.x} ${b.y}`, class: a.cut.includes(b.name) ? 'cut' : '', opacity: a.running && b.running ? 1 : 0.2 })));
   const cuts = placed.flatMap((a) => a.cut.filter((name) => name > a.name).map((name) => `${a.name}–${name}`));
   return svg('svg', { class: 'network', viewBox: '-140 -66 280 132', role: 'img', 'aria-label': cuts.length ? `Cut links: ${cuts.join(', ')}` : 'No link is cut' },
     ...links, ...ZONES.map((zone, at) => svg('text', { x: at ? 120 : -120, y: -52 }, zone)),
-    ...placed.map(({ name, x, y, running }) => svg('g', { class: `${running ? '' : 'killed'} ${name === current ? 'current' : ''}` },
+    ...placed.map(({ name, x, y, running, outside }) => svg('g', { opacity: outside ? 0.4 : 1, class: `${running ? '' : 'killed'} ${name === current ? 'current' : ''}` },
       svg('circle', { cx: x, cy: y, r: 11 }), svg('text', { x, y: y + 4 }, name))));
 }
 
@@ -91,12 +92,12 @@ function network() {
 const control = (label, action, name = label) => html('button', { type: 'button', 'data-action': JSON.stringify(action), 'aria-label': name }, label);
 
 /** @param {api.DemoNode} node */
-function nodeRow({ name, zone, running, slow }) {
+function nodeRow({ name, zone, running, outside, slow }) {
   const [power, speed] = [running ? 'Kill' : 'Restart', slow ? 'Speed up' : 'Slow down'];
   const view = control('View', { action: 'view', node: name }, `View from ${name}`);
   view.ariaPressed = String(name === current);
   view.toggleAttribute('disabled', !running);
-  return html('div', { class: 'node' }, html('span', {}, html('strong', {}, name), html('span', { class: 'quiet' }, ` ${zone}`)), view,
+  return html('div', { class: 'node' }, html('span', {}, html('strong', {}, name), html('span', { class: 'quiet' }, outside ? ' no member' : ` ${zone}`)), view,
     control(speed, { action: 'slow', node: name, on: !slow }, `${speed} ${name}`), control(power, { action: power.toLowerCase(), node: name }, `${power} ${name}`));
 }
 

@@ -46,13 +46,27 @@ export function graph(writes, ancestor) {
     const when = `${written_at.slice(11, 23)}Z${seen.length ? '' : ', had read nothing'}`;
     place(dot, live, [`${label}  ${value ?? '(binary)'}`, `by ${written_by} via ${via}`, when], seen);
   }
+  const card = html('div', { class: 'card graph', tabindex: 0 }, picture([...boxes.values()], rows));
+  // The boxes depend on the window's width, which changes when a phone is turned.
+  const redraw = () => {
+    if (card.isConnected) card.replaceChildren(picture([...boxes.values()], rows));
+    else removeEventListener('resize', redraw);
+  };
+  addEventListener('resize', redraw);
+  return card;
+}
+
+/**
+ * @param {Box[]} all
+ * @param {number[]} rows the number of boxes in each row
+ */
+function picture(all, rows) {
   // On a phone, two siblings still fit side by side.
   const width = Math.min(Math.floor((innerWidth - MARGINS - GAP_X) / 2), 270);
   const isNarrow = width < 270;
   const columns = Math.max(...rows);
   /** @type {(box: Box) => [number, number]} */
   const corner = ({ row, column }) => [(column + (columns - rows[row]) / 2) * (width + GAP_X) + 1, row * (HEIGHT + GAP_Y) + 1];
-  const all = [...boxes.values()];
   const edges = all.flatMap((box) => box.parents.map((parent) => {
     const [[x1, y1], [x2, y2]] = [corner(parent), corner(box)];
     const [from, to, bend] = [x1 + width / 2, x2 + width / 2, y2 - GAP_Y / 2];
@@ -65,5 +79,5 @@ export function graph(writes, ancestor) {
       (isNarrow && box.live && !at ? ending : shortened)(line, Math.floor((width - 20) / CHARACTER))))));
   const size = { width: columns * (width + GAP_X) - GAP_X + 2, height: rows.length * (HEIGHT + GAP_Y) - GAP_Y + 2 };
   const label = 'The causal graph. The sentences below it say the same.';
-  return html('div', { class: 'card graph', tabindex: 0 }, svg('svg', { ...size, role: 'img', 'aria-label': label }, ...edges, ...drawn));
+  return svg('svg', { ...size, role: 'img', 'aria-label': label }, ...edges, ...drawn);
 }
