@@ -322,9 +322,10 @@ impl Node {
         self.context.id()
     }
 
-    /// Whether the node has a ring, and so serves requests.
+    /// Whether the node is a member of a ring, and so serves requests. A node that has left is not.
     pub fn is_serving(&self) -> bool {
-        self.context.is_serving()
+        let ring = self.context.ring();
+        self.context.is_serving() && ring.is_some_and(|ring| ring.member_by_id(self.id()).is_some())
     }
 
     /// The counters of the node's drivers since it started.
