@@ -575,8 +575,10 @@ impl Shard {
         }
         self.retry_backlog();
         self.fetch_backlog.retry(&mut self.core);
-        if self.handovers.must_change(&self.core) {
+        if self.handovers.may_begin_wait(&self.core) {
             self.record_all_routes();
+        }
+        if self.handovers.must_change(&self.core) {
             self.handovers.begin_change(&mut self.core);
         }
         self.handovers.tick(&mut self.core);

@@ -129,6 +129,15 @@ impl Handovers {
         self.next_change(core).is_some_and(|due| due <= core.now.elapsed)
     }
 
+    /// Whether this tick may begin to wait for the routed operations in flight, which must then all be in
+    /// the client routes.
+    pub(in crate::shard) fn may_begin_wait(&self, core: &Core) -> bool {
+        let is_due = |notice: &ReceivedNotice| notice.earlier.is_none() && core.is_up(notice.from);
+        self.must_change(core)
+            || matches!(self.own, OwnHandover::AwaitsPeers { .. })
+            || self.received.iter().any(is_due)
+    }
+
     /// Begins to yield this shard's keys, or to take them back. All routed operations in flight must be in
     /// the client routes.
     pub(in crate::shard) fn begin_change(&mut self, core: &mut Core) {
