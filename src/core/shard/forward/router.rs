@@ -118,9 +118,12 @@ impl Router {
         if !is_wait && (must_wait || would_overtake && holds(Rule::RouteInOrder)) {
             return self.hold_back(routed, now);
         }
-        // The earlier probe may have been lost, and then nothing might end the silence.
-        for silent in Vec::from_iter(replicas.iter().copied().filter(|it| is_probed(*it))) {
-            probe(core, silent, keyed.key);
+        // The earlier probe may have been lost, and then nothing might end the silence. That does not
+        // matter to a request that goes to its preferred replica, as those on the fast path do.
+        if first != preference.ready_replica(core) {
+            for silent in Vec::from_iter(replicas.iter().copied().filter(|it| is_probed(*it))) {
+                probe(core, silent, keyed.key);
+            }
         }
         if let Some(first) = first.filter(|_| !is_wait) {
             core.client_routes.begin(origin, token, first);

@@ -44,6 +44,10 @@ const FIRST_SEED_WITH_RELAYS: u64 = 2_000;
 /// Added to a seed, this makes most requests of its history commands on data types.
 const WITH_COMMANDS: u64 = 12_000;
 
+/// Seeds in which the paths have differed: a replica is silent while a write goes to another, and a node
+/// returns while a write that it has forwarded is in flight.
+const REGRESSION_SEEDS: [u64; 2] = [50, 2_014];
+
 /// One or two commands on few members, so that they often meet.
 fn commands(rng: &mut ChaCha8Rng, level: Level) -> Commands {
     let (data_type, count) = (DataType::Hash, [1, 1, 1, 2][rng.random_range(0..4)]);
@@ -283,4 +287,11 @@ fn the_fast_path_and_the_slow_path_do_the_same() {
     });
     assert!(fast.frames > 500, "{fast:?}");
     assert!(fast.routed_here > 5 && fast.routed_on > 5 && fast.unrouted > 5, "{fast:?}");
+}
+
+#[test]
+fn probes_and_handovers_are_the_same_on_both_paths() {
+    for seed in REGRESSION_SEEDS {
+        on_both_paths(seed);
+    }
 }
