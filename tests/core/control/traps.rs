@@ -396,27 +396,49 @@ proptest! {
 /// Trap 12, starvation: when not everything fits, addresses are known long before names, whichever
 /// side starts the comparison.
 ///
-/// If the node that knows more starts, the other has less than a tenth of the names once it has all
-/// addresses. If the node that knows less starts, names arrive along with addresses. It asks for a
-/// few members at a time, and names fill the space that their addresses leave in the answer.
-/// Leaving that space empty would bring no address sooner.
+/// If the node that knows more starts, the other has on average less than a tenth of the names once it
+/// has most addresses. A single history can have more: each comparison begins at a random member, and
+/// names fill the pull if it meets few members without an address. If the node that knows less starts,
+/// names arrive along with addresses. It asks for a few members at a time, and names fill the space that
+/// their addresses leave in the answer. Leaving that space empty would bring no address sooner.
 #[test]
 fn essentials_before_bulk() {
     let count = if histories::all() { 300 } else { 150 };
-    for only_told in [false, true] {
-        let mut net = three_of(12, count);
-        if only_told {
-            net.observer.lost = Some(|datagram| matches!(datagram, Datagram::Facts(_)));
-        }
+    // Returns how many addresses and names the second node has, when it first has most addresses.
+    let play = |seed: u64, lost: fn(&Datagram) -> bool| {
+        let mut net = three_of(seed, count);
+        net.observer.lost = Some(lost);
         let most = |net: &Net| placed_and_named(net, 1).0 * 4 > count * 3;
-        assert!(net.run_slices(60.0, most), "only told: {only_told}");
-        let (placed, named) = placed_and_named(&net, 1);
-        println!("{placed} placed, {named} named after {:?}", net.now);
-        let few = if only_told { named * 10 < count } else { named * 5 < placed * 4 };
-        assert!(few, "{named} names, and {placed} addresses; only told: {only_told}");
+        assert!(net.run_slices(60.0, most), "seed {seed}");
+        let early = placed_and_named(&net, 1);
         let all = |net: &Net| placed_and_named(net, 1) == (count - 3, count - 3);
-        assert!(net.run_slices(60.0, all), "only told: {only_told}");
-    }
+        assert!(net.run_slices(60.0, all), "seed {seed}");
+        early
+    };
+    let (placed, named) = play(12, |datagram| {
+        assert_addresses_come_first(datagram);
+        false
+    });
+    assert!(named * 5 < placed * 4, "{named} names, and {placed} addresses");
+
+    // Without the answers to its pulls, a node learns only from comparisons that the other starts.
+    let only_told = |datagram: &Datagram| {
+        assert_addresses_come_first(datagram);
+        matches!(datagram, Datagram::Facts(_))
+    };
+    let names = Vec::from_iter((12..18).map(|seed| play(seed, only_told).1));
+    assert!(names.iter().sum::<usize>() * 10 < count * names.len(), "{names:?} of {count} names");
+}
+
+/// Fails if a comparison spends room on a name while an address waits behind it.
+fn assert_addresses_come_first(datagram: &Datagram) {
+    let news = match datagram {
+        Datagram::Pull(pull) => &pull.news,
+        Datagram::Facts(facts) => &facts.news,
+        _ => return,
+    };
+    let mut from_first_name = news.iter().skip_while(|it| it.details.is_none());
+    assert!(from_first_name.all(|it| it.contact.is_none()), "{news:?}");
 }
 
 /// Trap 5, storms: all members restart at once, which causes the most gossip, and then it is quiet.
