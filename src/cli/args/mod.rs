@@ -186,6 +186,9 @@ pub(crate) struct Common {
     /// Whether the seeds are tried after the default endpoint. Otherwise they are only advised.
     #[arg(skip)]
     pub tries_seeds: bool,
+    /// Whether the command leaves a default node that is cut off before it asks anything.
+    #[arg(skip)]
+    pub seeks_majority: bool,
 }
 
 /// How answers are printed.
@@ -303,6 +306,12 @@ impl Command {
             | ForceEpoch(_) | Bench(_) | Secret(_) | Token(_) | Backup(_) | Verify(_)
             | Restore(_) | Manual(_) | Inspect(_) => false,
         }
+    }
+
+    /// Whether a node that is cut off answers the command from what it knows, or refuses it in a way
+    /// at which the client does not fail over.
+    fn needs_connected_node(&self) -> bool {
+        matches!(self, Command::Explain(_) | Command::Siblings(_) | Command::Bucket(_))
     }
 }
 

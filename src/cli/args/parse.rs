@@ -62,6 +62,7 @@ pub(crate) fn parse(typed: impl IntoIterator<Item = OsString>) -> Result<Cli, Er
         cli.common.seeds = seeds.map(str::to_owned).collect();
     }
     cli.common.tries_seeds = cli.command.is_about_keys();
+    cli.common.seeks_majority = cli.command.needs_connected_node();
     Ok(cli)
 }
 

@@ -9,6 +9,7 @@ use std::sync::Once;
 use ringdove_client::RequestError;
 use ringdove_io::security::Credentials;
 use ringdove_protocol::shell;
+use ringdove_protocol::wire::{Answer, MemberInfo, Question};
 
 use super::{Client, Dialler, is_down, with_port};
 use crate::cli::args::{Common, DEFAULT_ENDPOINT};
@@ -47,6 +48,12 @@ pub(super) async fn open(
         Ok(client) if client.node().is_some_and(|node| !node.serving) => "serves no requests",
         opened => {
             let client = opened?;
+            if common.seeks_majority
+                && let Some(other) = majority_side(&client, &dialler, credentials).await
+            {
+                note_once(common, &format!("is cut off; using the member {}", name_of(&other)));
+                return Ok(other);
+            }
             let following = |default_node| Following { client: client.clone(), default_node };
             FOLLOWING.set(client.node().map(|node| following(node.name)));
             // The node may be cut off. Unlike the seeds, its members are certainly of its cluster.
@@ -55,14 +62,47 @@ pub(super) async fn open(
         }
     };
     let client = dialler.open(&[seeds, endpoints].concat(), credentials).await?;
-    // Some commands connect twice.
-    static NOTED: Once = Once::new();
-    NOTED.call_once(|| {
-        let node = client.node().map_or("another node".to_owned(), |node| node.name);
-        let note = format!("{DEFAULT_ENDPOINT} {problem}; using {node} of RINGDOVE_SEEDS");
-        Output::standard(common.output).note(&note);
-    });
+    note_once(common, &format!("{problem}; using {} of RINGDOVE_SEEDS", name_of(&client)));
     Ok(client)
+}
+
+/// If a client's node reaches no majority of the members, connects to a member that does.
+async fn majority_side(
+    client: &Client,
+    dialler: &Dialler,
+    credentials: Option<Credentials>,
+) -> Option<Client> {
+    let members = members_of(client).await.filter(|members| !has_majority(members))?;
+    let lost = Vec::from_iter(members.into_iter().filter(|it| !is_up(it)).map(|it| it.addr));
+    let other = dialler.clone().open(&lost, credentials).await.ok()?;
+    // By now a node of another cluster may have that address.
+    let is_same_cluster = other.node()?.cluster == client.node()?.cluster;
+    (is_same_cluster && has_majority(&members_of(&other).await?)).then_some(other)
+}
+
+async fn members_of(client: &Client) -> Option<Vec<MemberInfo>> {
+    match client.ask(Question::Members).await {
+        Ok(Answer::Members(members)) => Some(members),
+        Ok(_) | Err(_) => None,
+    }
+}
+
+fn is_up(member: &MemberInfo) -> bool {
+    member.state.starts_with('U')
+}
+
+fn has_majority(members: &[MemberInfo]) -> bool {
+    members.iter().filter(|member| is_up(member)).count() * 2 > members.len()
+}
+
+fn name_of(client: &Client) -> String {
+    client.node().map_or("another node".to_owned(), |node| node.name)
+}
+
+/// Says what has happened to the default node. Some commands connect twice.
+fn note_once(common: &Common, what: &str) {
+    static NOTED: Once = Once::new();
+    NOTED.call_once(|| Output::standard(common.output).note(&format!("{DEFAULT_ENDPOINT} {what}")));
 }
 
 /// The note for a command that began at the default node, and has ended at another member.
@@ -90,7 +130,6 @@ mod tests {
 
     use ringdove_io::rt;
     use ringdove_protocol::key::Key;
-    use ringdove_protocol::wire::{Answer, MemberInfo, Question};
 
     use super::*;
     use crate::cli::connection::connect;
@@ -121,9 +160,7 @@ mod tests {
     async fn await_members(node: &Node, is_done: impl Fn(&[MemberInfo]) -> bool) {
         let client = connect(&flags("members", node.addr(), node)).await.unwrap();
         for _ in 0..2400 {
-            if let Ok(Answer::Members(members)) = client.ask(Question::Members).await
-                && is_done(&members)
-            {
+            if members_of(&client).await.is_some_and(|members| is_done(&members)) {
                 return;
             }
             rt::sleep(Duration::from_millis(50)).await;
@@ -192,6 +229,21 @@ mod tests {
             let read = connect(&common).await.unwrap().get(&key).await.unwrap();
             assert_eq!(read.bytes().unwrap(), "tea");
             assert!(is_other(&failover_note().expect("the read has a note")));
+
+            // The default node would answer these from what it knows, so they do not ask it.
+            for command in ["explain k", "siblings list", "bucket list"] {
+                let client = connect(&flags(command, ann.addr(), &bob)).await.unwrap();
+                assert_ne!(name_of(&client), "ann", "{command}");
+            }
+            let status = connect(&flags("status", ann.addr(), &bob)).await.unwrap();
+            assert_eq!(name_of(&status), "ann");
+
+            // Without a majority anywhere, no other member is a better choice.
+            links.split(&[&[ann.addr()], &[bob.addr()], &[cyd.addr()]]);
+            await_members(&bob, |members| count(members, "DN") == 2).await;
+            await_members(&cyd, |members| count(members, "DN") == 2).await;
+            let client = connect(&flags("explain k", ann.addr(), &bob)).await.unwrap();
+            assert_eq!(name_of(&client), "ann");
         });
         [ann, bob, cyd].into_iter().for_each(Node::kill);
     }
