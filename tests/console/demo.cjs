@@ -93,11 +93,12 @@ test('the story is told after the viewed node and a whole zone have left', async
   await page.getByRole('button', { name: 'Kill f' }).waitFor();
   run(['resume', '--wait', '2m', '--endpoint', nodes[1].address]);
   run(['apply', 'leave', 'e', '--wait', '2m', '--endpoint', nodes[1].address]);
+  await page.getByRole('button', { name: 'View from b', pressed: true }).waitFor();
   await play(page, ...TO_THE_CONFLICT);
   assert.deepEqual(await values(page), ['tea,jam,milk', 'tea,bread']);
   await play(page, 'Resolve the conflict', 'See a cart that merged by itself');
   await page.getByText('Bob has three teas').waitFor();
-  const outside = await page.locator('.controls .node', { hasText: 'no member' }).locator('strong').allTextContents();
+  const outside = await page.locator('.controls .node', { hasText: 'outside' }).locator('strong').allTextContents();
   assert.deepEqual(outside, ['a', 'd', 'e']);
   // A node that has left has no ring to show.
   for (const error of errors.splice(0)) assert.match(error, /status of 503/);

@@ -96,8 +96,8 @@ function nodeRow({ name, zone, running, outside, slow }) {
   const [power, speed] = [running ? 'Kill' : 'Restart', slow ? 'Speed up' : 'Slow down'];
   const view = control('View', { action: 'view', node: name }, `View from ${name}`);
   view.ariaPressed = String(name === current);
-  view.toggleAttribute('disabled', !running);
-  return html('div', { class: 'node' }, html('span', {}, html('strong', {}, name), html('span', { class: 'quiet' }, outside ? ' no member' : ` ${zone}`)), view,
+  view.toggleAttribute('disabled', !running || outside);
+  return html('div', { class: 'node' }, html('span', {}, html('strong', {}, name), html('span', { class: 'quiet' }, outside ? ' outside' : ` ${zone}`)), view,
     control(speed, { action: 'slow', node: name, on: !slow }, `${speed} ${name}`), control(power, { action: power.toLowerCase(), node: name }, `${power} ${name}`));
 }
 
@@ -144,7 +144,10 @@ drawStory();
 // Another tab may control the same demo.
 watch(section, () => api.demo(), (loaded) => {
   state = loaded;
-  if (!state.nodes.some(({ name, running }) => running && name === current)) use(state.nodes.find(({ running }) => running)?.name ?? '');
+  const running = state.nodes.filter((node) => node.running);
+  // A node that has left has nothing to show.
+  const shown = running.some(({ outside }) => !outside) ? running.filter(({ outside }) => !outside) : running;
+  if (!shown.some(({ name }) => name === current)) use(shown[0]?.name ?? '');
   update(controls, ...drawControls());
   return [];
 });

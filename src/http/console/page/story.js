@@ -124,8 +124,8 @@ async function split(controls) {
   await repair(controls);
   await fill(await api.read(CART, 'all'), ['tea', 'jam'], 'phone', 'all');
   // The delete must see all that an earlier round has left.
-  await readMap();
-  await api.removeAll(MAP_CART, 'all');
+  const exists = await api.page('map', MAP_CART, { r: 'all' }).then(({ members }) => members.length > 0, (error) => error.cause === 'wrong_type' || Promise.reject(error));
+  if (exists) await api.removeAll(MAP_CART, 'all');
   original = await api.read(CART);
   const [east] = await separate(controls);
   controls.use(east);
