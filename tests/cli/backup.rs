@@ -100,6 +100,8 @@ fn a_damaged_backup_is_refused_and_the_damage_named() {
         let told = run(words).with(1).err;
         assert!(told.contains(&format!("ringdove import {backup} --salvage")), "{told}");
     }
+    let told = run(&["import", &backup, "--skip-existing"]).with(1).err;
+    assert!(told.contains(&format!("import {backup} --salvage --skip-existing")), "{told}");
     let target = Peer::start(path("target").as_ref());
     let before = fs::read(&segment).expect("a segment");
     let salvaged = target.run(&["import", &backup, "--salvage"]).with(0);
@@ -115,6 +117,35 @@ fn a_damaged_backup_is_refused_and_the_damage_named() {
     let command = format!("ringdove start --data {next} --restored --salvage");
     assert!(told.contains(&format!("cp --recursive {backup}/. {next}\n")), "{told}");
     assert!(told.contains(&command), "{told}");
+}
+
+#[test]
+fn a_start_from_a_backup_without_a_readable_manifest_is_reported() {
+    let home = directory();
+    let path = |name: &str| home.path().join(name).to_str().expect("UTF-8").to_owned();
+    let peer = Peer::start(path("data").as_ref());
+    peer.run(&["put", "cart", "tea"]).with(0);
+    for name in ["intact", "damaged", "missing"] {
+        run(&["backup", &path(name), "--data", &path("data")]).with(0);
+    }
+    peer.stop();
+    fs::write(path("damaged/backup.manifest"), "ringdove-backup").expect("written");
+    fs::remove_file(path("missing/backup.manifest")).expect("removed");
+    let told = run(&["verify", &path("damaged")]).with(1).out;
+    assert!(told.contains("missing or shortened files are not noticed"), "{told}");
+
+    for name in ["intact", "damaged", "missing"] {
+        let data = path(name);
+        let start = ["start", "--listen", "127.0.0.1:0", "--data", &data];
+        let peer = Peer::serving(&[&start[..], &["--restored", "--salvage"]].concat());
+        if name != "intact" {
+            peer.eventually("doctor -o json", |it| it.out.contains("backup-unchecked"));
+        } else {
+            peer.eventually("get cart", |it| it.out == "tea");
+            assert!(!peer.run(&["doctor", "-o", "json"]).out.contains("backup-unchecked"));
+        }
+        peer.stop();
+    }
 }
 
 #[test]

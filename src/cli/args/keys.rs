@@ -201,7 +201,7 @@ pub(crate) struct ImportArgs {
     /// Leave every key alone that exists already
     #[arg(long)]
     pub skip_existing: bool,
-    /// With a damaged backup: import the keys that are intact
+    /// With a damaged backup: import what is readable; keys may be missing or have an older state
     #[arg(long)]
     pub salvage: bool,
     /// With a URL: copy its one database into this bucket

@@ -50,7 +50,7 @@ pub(in crate::cli) fn unusable(
     // A node that salvaged the backup would rejoin its cluster, which these commands must not do.
     let (keys, flag) = match has_intact_logs(checked) {
         true => ("keys", ""),
-        false => ("intact keys", " --salvage"),
+        false => ("readable keys, some perhaps in an older state,", " --salvage"),
     };
     let next = format!(
         "use another backup, or copy this one again from its source\n\
@@ -108,7 +108,7 @@ fn salvage_advice(backup: &Path, data: Option<&Path>) -> String {
     let Some(data) = data else {
         return format!(
             "or keep all readable data: copy this backup to an empty data directory, and start the node with \
-             --restored --salvage\nor write its intact keys to a running cluster:\nringdove import {} --salvage",
+             --restored --salvage\nor write its readable keys, some perhaps in an older state, to a running cluster:\nringdove import {} --salvage",
             shell::path(backup)
         );
     };

@@ -71,6 +71,8 @@ pub(in crate::server) struct DataDirectory {
     path: PathBuf,
     /// The number of shards.
     pub(in crate::server) shards: u16,
+    /// Whether this is a backup that was copied into place, and nothing tells where its logs must end.
+    pub(in crate::server) is_unchecked_backup: bool,
     note: NodeNote,
     /// The format that `node.note` must have. It can rise while the node runs: see
     /// [`DataDirectory::current_note`].
@@ -126,6 +128,7 @@ impl DataDirectory {
         {
             note.reached = manifest.logs.iter().map(|end| end.batch.0).collect();
         }
+        let is_unchecked_backup = note.backup && note.reached.is_empty();
         // New directories, and those from before restore detection, have no directory ID yet.
         if note.directory == [0, 0] {
             note.directory = [random_u64()?, random_u64()?];
@@ -139,6 +142,7 @@ impl DataDirectory {
             notes,
             path,
             shards,
+            is_unchecked_backup,
             note,
             format,
             control,

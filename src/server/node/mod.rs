@@ -57,7 +57,7 @@ use super::state::context::{Identity, NodeContext, StartupGate};
 #[cfg(feature = "cli")]
 pub(crate) use own_status::OwnStatus;
 use peers::Peers;
-use salvage::report_kept;
+use salvage::{report_kept, report_unchecked_backup};
 use startup::{Startup, log_ends};
 use threads::{DriverStart, ThreadGuard, spawn_drivers};
 
@@ -198,6 +198,7 @@ impl Node {
             StartParameters { id, member: was_member, pages_named: config.pages.is_some() };
         let (actor_nonce, restore_file) = directory.begin(restore_file, &ends, parameters)?;
         let directory = Arc::new(directory);
+        report_unchecked_backup(&directory, &notices);
         let kept_logs = report_kept(&directory, notices.clone());
 
         let (control_mailbox, control_inbox, received) = control_channel();

@@ -35,6 +35,8 @@ const MAX_KEPT_LOGS: usize = 3;
 const KEPT_LOG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The code of the notice about a kept log.
 const SALVAGED: &str = "log-salvaged";
+/// The code of the notice about a start from a backup without a readable manifest.
+const UNCHECKED: &str = "backup-unchecked";
 
 /// Whether an operator or the node itself decided on a salvage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -166,6 +168,17 @@ fn is_out_of_space(error: &StartError) -> bool {
 fn remove_kept(log: &Path, why: &str) -> std::io::Result<()> {
     log::warn!("removing the older damaged log {}, because {why}", log.display());
     std::fs::remove_dir_all(log)
+}
+
+/// Sets a notice if the node starts from a backup whose logs may have lost their ends unnoticed.
+pub(super) fn report_unchecked_backup(directory: &DataDirectory, notices: &Notices) {
+    if directory.is_unchecked_backup {
+        let fact = "The node started from a backup whose manifest is missing or damaged, so it cannot tell whether files are missing.";
+        let notice = Notice::new(UNCHECKED, Severity::Bad, fact)
+            .effect("Unless another replica has the data, keys may be missing or have older values.")
+            .remedy("Import missing keys from another backup. This finding ends when you restart the node.");
+        notices.set(notice);
+    }
 }
 
 /// Sets a notice for each directory with damaged files that is kept in a data directory. The

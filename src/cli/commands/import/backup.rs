@@ -49,7 +49,12 @@ pub(super) async fn import_backup(
             "the backup's metadata is damaged, but its keys are intact; they may be only a share of its cluster's keys".to_owned()
         }
         None if args.salvage => return import_salvaged(common, args, output).await,
-        None => return Err(unusable(&checked, &args.source, BackupOperation::Import, output)),
+        None => {
+            let mut failure = unusable(&checked, &args.source, BackupOperation::Import, output);
+            // The advice ends with a command, which must not touch the keys that this one would spare.
+            failure.next.extend(args.skip_existing.then_some(" --skip-existing"));
+            return Err(failure);
+        }
     };
     notes.lines().for_each(|line| output.note(line));
     import_logs(common, args, args.source.clone(), checked.logs.len(), output).await
@@ -83,7 +88,11 @@ async fn import_salvaged(
 ) -> Result<Exit, CliError> {
     let io_error =
         |error| CliError::io("the backup cannot be salvaged", &error, "nothing was imported");
-    let scratch = tempfile::tempdir().map_err(io_error)?;
+    let scratch = tempfile::tempdir().map_err(|error| {
+        let what = format!("no temporary directory can be made for the salvage: {error}");
+        let next = "set TMPDIR to a directory that has room for a copy of the backup";
+        CliError::new(Exit::Error, what, "nothing was imported", next)
+    })?;
     // The manifest, which lists the logs, may be damaged too.
     let entries = std::fs::read_dir(&args.source).map_err(io_error)?;
     let is_log =

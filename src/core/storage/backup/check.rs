@@ -54,7 +54,8 @@ pub fn examine(
     match Manifest::load(dir) {
         Ok(manifest) => checked.manifest = manifest,
         Err(why) if why.kind() == ErrorKind::InvalidData => {
-            checked.damage.push(Damage::new(MANIFEST, 0, why.to_string()));
+            let why = format!("{why}; without it, missing or shortened files are not noticed");
+            checked.damage.push(Damage::new(MANIFEST, 0, why));
         }
         Err(why) => return Err(failed(&dir.join(MANIFEST))(why)),
     }
