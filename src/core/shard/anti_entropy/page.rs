@@ -202,7 +202,8 @@ impl AntiEntropy {
         if bytes.values > 0 {
             self.source_read_rate = Some((bytes.all as f64 / disk_time.as_secs_f64()) as u64);
         }
-        let is_new = !page.clock.is_within(core.store.clock(head.slot));
+        // The exchange adopts only the clock of its first page, whatever a later source has.
+        let is_new = !page.began.is_within(core.store.clock(head.slot));
         let mut has_range = false;
         if is_valid {
             if let Some(had) = asked.as_ref().and_then(|exchange| exchange.cursor.had.as_ref()) {
