@@ -418,6 +418,8 @@ impl Gets {
         let mut bytes = 0;
         entry.map(|dot, value| {
             if let Some(value) = value {
+                // The reply's context carries this node's time, and lets a write replace the value.
+                core.observe(value.meta.stamp);
                 bytes += value.bytes.len() as u64;
                 get.values.insert(dot, value);
             }
