@@ -35,6 +35,9 @@ const LATE_REPETITIONS: u32 = 5;
 /// It has stalled after 6 s. By then requests have timed out on it, and a stalled shard at either end has
 /// been reported as that.
 const STALL_REPETITIONS: u32 = 12;
+/// A lane that is closed after this many repetitions has stalled too. The other end takes its turns at
+/// other times, so it may find the stall a little earlier, and then closes the lane.
+const CLOSED_STALL_REPETITIONS: u32 = STALL_REPETITIONS - 3;
 
 /// The checks of the lanes to all members.
 #[derive(Debug, Default)]
@@ -160,6 +163,17 @@ impl LaneChecks {
 
     fn troubled(&self) -> [Vec<MemberNumber>; 2] {
         [self.late().collect(), self.stalled.keys().copied().collect()]
+    }
+
+    /// Notes that the lanes to a member have closed. If they were about to stall, they count as stalled
+    /// at once. Their replacements carry small frames for a moment, so requests would rely on them.
+    pub fn on_closed(&mut self, now: Now, member: MemberNumber) {
+        if let Some(check) = self.unanswered.get(&member)
+            && check.moved_at.is_none()
+            && check.sent >= CLOSED_STALL_REPETITIONS
+        {
+            self.stalled.insert(member, StalledLane { lane: check.id.lane, at: now });
+        }
     }
 
     /// Notes that the lane of a member's check is moving.

@@ -35,6 +35,8 @@ impl Membership {
         if let Some(known) = self.others.get_mut(&member) {
             if open {
                 self.lane_checks.begin(now);
+            } else {
+                self.lane_checks.on_closed(now, member);
             }
             if known.lane != Some(open) {
                 (known.lane, known.lane_since) = (Some(open), now);
