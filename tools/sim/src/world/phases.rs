@@ -313,21 +313,25 @@ impl World {
         let mut reads = Vec::new();
         for key in 0..self.cluster.history.keys.len() {
             for node in 0..self.cluster.nodes.len() {
-                let mut read = self.clients.start_final_read(&mut self.cluster, key, node);
+                let mut read = self.final_read(key, node);
                 for _ in 0..FINAL_TRIES {
-                    self.run_until(self.cluster.now + Duration::from_secs(20), |world| {
-                        world.clients.idle()
-                    });
                     if self.cluster.history.op(read).outcome == Outcome::Ok {
                         break;
                     }
                     // Whole seconds would keep meeting the same background work.
                     self.run_until(self.cluster.now + Duration::from_millis(1_270), |_| false);
-                    read = self.clients.start_final_read(&mut self.cluster, key, node);
+                    read = self.final_read(key, node);
                 }
                 reads.push(read);
             }
         }
         reads
+    }
+
+    /// Reads a key through a node, and waits for the outcome.
+    fn final_read(&mut self, key: usize, node: usize) -> OpId {
+        let read = self.clients.start_final_read(&mut self.cluster, key, node);
+        self.run_until(self.cluster.now + Duration::from_secs(20), |world| world.clients.idle());
+        read
     }
 }
