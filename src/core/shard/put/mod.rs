@@ -267,9 +267,11 @@ impl Puts {
                 let plan = Plan { fell_short: plan.fell_short || goes_on_alone, ..plan };
                 self.execute(core, hints, reply_to, write, plan);
             }
-            Err(FailureReason::TooFewReplicasForWrite { .. }) if finds_no_value => {
-                core.refuse(reply_to, token, FailureReason::NoValueToDelete)
-            }
+            // These failures advise --available, which such a delete ignores.
+            Err(
+                FailureReason::TooFewReplicasForWrite { .. }
+                | FailureReason::TooFewReplicasInZone { .. },
+            ) if finds_no_value => core.refuse(reply_to, token, FailureReason::NoValueToDelete),
             Err(failure) if needs_replicas => {
                 core.refuse(reply_to, token, failure.without_fallbacks())
             }
