@@ -145,6 +145,21 @@ fn a_lane_that_drops_large_packets_is_named_and_avoided() {
 }
 
 #[test]
+fn a_lane_that_closes_just_before_its_stall_has_stalled_and_an_earlier_one_has_not() {
+    for (silence_s, has_stalled) in [(2, false), (5, true)] {
+        let mut net = cluster(3, 2);
+        run(&mut net, 20, &Faults::default());
+        run(&mut net, silence_s, &Faults { behind_black_hole: &[1], ..Faults::default() });
+        assert!(finding(&net, 0, "stalled-connection").is_none());
+        // The other end closes the lane, and the small handshake of the next one passes.
+        net.step(0, Event::Lane(member(&net, 1), false));
+        net.step(0, Event::Lane(member(&net, 1), true));
+        let is_reported = finding(&net, 0, "stalled-connection").is_some();
+        assert_eq!(is_reported, has_stalled, "after {silence_s} s");
+    }
+}
+
+#[test]
 fn a_node_whose_own_shard_is_stalled_blames_no_lane() {
     let mut net = cluster(4, 3);
     run(&mut net, 10, &Faults { slow: &[0], behind_black_hole: &[0], ..Faults::default() });
