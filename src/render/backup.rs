@@ -98,7 +98,8 @@ pub(crate) fn checked_text(checked: &CheckReport, dir: &Path) -> String {
     }
     if checked.damage.iter().any(|damage| !damage.keys.is_empty()) {
         text.push_str(
-            "Only the keys whose names can still be read are listed. More may be lost.\n",
+            "Only the keys whose names can still be read are listed. More may be lost.\n\
+             The damage may also have changed a name.\n",
         );
     }
     if checked.damage.is_empty() {
