@@ -45,7 +45,8 @@ pub(crate) fn ring_text(
     paint: Paint,
 ) -> String {
     if ring.partitions.is_empty() {
-        return "There is no ring yet. `ringdove status` says why.\n".to_owned();
+        return "This node is in no cluster, so it has no ring. `ringdove status` says why.\n"
+            .to_owned();
     }
     let holdings = holdings(ring);
     let members = holdings.len();

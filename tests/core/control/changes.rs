@@ -146,6 +146,25 @@ fn a_member_hands_over_everything_and_leaves_whichever_node_is_asked() {
 }
 
 #[test]
+fn a_node_that_has_left_says_so_instead_of_seeming_to_join() {
+    let mut net = five(35);
+    change(&mut net, 0, &[leave("n4", false)]).expect("decided");
+    settle(&mut net, 0);
+    assert!(net.run_until(seconds(20.0), |net| net.machine(3).has_left()));
+
+    let [listed] = &net.machine(3).members()[..] else { panic!("it lists only itself") };
+    assert_eq!((listed.name.as_str(), listed.state.as_str()), ("n4", "UL"));
+    assert!(listed.note.contains("has left"), "{listed:?}");
+    // By this, clients know that the list is not that of a cluster.
+    assert_eq!(listed.number, 0);
+
+    let plan = net.machine(3).plan_shown(&[leave("n1", false)]).expect_err("it has no ring");
+    assert!(plan.to_string().contains("has left"), "{plan}");
+    let applied = change(&mut net, 3, &[leave("n1", false)]).expect_err("it is no member");
+    assert!(applied.contains("in no cluster"), "{applied}");
+}
+
+#[test]
 fn one_shard_that_reports_a_restore_gets_one_new_epoch_for_its_members_partitions() {
     let mut net = five(39);
     assert!(net.run_until(seconds(30.0), |net| ring(net, 3).has(Feature::Serial)));

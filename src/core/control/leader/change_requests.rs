@@ -23,7 +23,7 @@ use ringdove_protocol::wire::control::{ChangeRequest, ControlMessage};
 use ringdove_protocol::wire::{ChangeOutcome, FailureReason, ProposedChange, RingRequest};
 
 use super::leadership::{Leadership, NoLeader};
-use super::planning::{all_changes, basis, by_id, check_features, check_preconditions};
+use super::planning::{all_changes, basis, by_id, check_features, check_preconditions, no_ring};
 use crate::control::core::{Core, Phase};
 use crate::control::event::{Effect, Now, Outcome};
 use crate::control::gossip::{Membership, RemoteMember};
@@ -113,9 +113,7 @@ impl ChangeRequests {
         changes: Vec<ProposedChange>,
         settings: Vec<SettingChange>,
     ) -> Result<(), FailureReason> {
-        let ring = core.register.ring().ok_or_else(|| {
-            RingRequest::Change.refused("there is no ring yet", "run `ringdove status`")
-        })?;
+        let ring = core.register.ring().ok_or_else(|| no_ring(core, RingRequest::Change))?;
         check_features(ring, &settings)?;
         // The leader may know the members under other names, so the request carries their IDs.
         let changes = by_id(core, &changes)?;
@@ -386,7 +384,7 @@ impl ChangeRequests {
         left: &[String],
     ) -> Result<(), FailureReason> {
         let Phase::Member(members) = &core.phase else {
-            return Err(RingRequest::Force.refused("there is no ring yet", "run `ringdove status`"));
+            return Err(no_ring(core, RingRequest::Force));
         };
         let ring = members.ring_with_current_names();
         let find = |called: &String| super::planning::find(&ring, called);

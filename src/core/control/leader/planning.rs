@@ -72,6 +72,14 @@ impl Draft {
     }
 }
 
+/// The refusal of a request by a node that is in no cluster.
+pub(super) fn no_ring(core: &Core, request: RingRequest) -> FailureReason {
+    match core.phase {
+        Phase::Left(_) => request.refused("this node has left the cluster", "ask another node"),
+        _ => request.refused("there is no ring yet", "run `ringdove status`"),
+    }
+}
+
 impl Control {
     /// The outcome of these changes, all at once; or why they cannot be made.
     pub fn plan_shown(&self, proposed: &[ProposedChange]) -> Result<PlanInfo, FailureReason> {
@@ -80,7 +88,6 @@ impl Control {
 
     /// Collects the inputs for the plan of these changes, without working it out.
     pub fn draft(&self, set: &ChangeSet) -> Result<Draft, FailureReason> {
-        let no_ring = || RingRequest::Plan.refused("there is no ring yet", "run `ringdove status`");
         let members = match &self.core.phase {
             Phase::Member(members) => Some(members),
             Phase::New | Phase::Booting | Phase::Founding(_) | Phase::Left(_) => None,
@@ -88,7 +95,7 @@ impl Control {
         // A restored node has no ring, but can force the one after that which it remembers.
         let remembered = || self.succession.base(&self.core).filter(|_| set.forced.is_some());
         let ring = members.map(|it| it.ring_with_current_names()).or_else(|| remembered().cloned());
-        let ring = ring.ok_or_else(no_ring)?;
+        let ring = ring.ok_or_else(|| no_ring(&self.core, RingRequest::Plan))?;
         let mut draft = Draft {
             ring_changes: Vec::new(),
             left: None,

@@ -25,12 +25,16 @@ use crate::control::ring_analysis::shares::{is_staged, shares};
 
 impl Control {
     /// The members of the cluster, by number. Before there is a cluster, lists this node and the
-    /// nodes that answer it, all as `UJ`.
+    /// nodes that answer it, all as `UJ`. A node that has left lists only itself, as `UL`.
     pub fn members(&self) -> Vec<MemberInfo> {
         match &self.core.phase {
-            Phase::New | Phase::Booting | Phase::Left(_) => {
-                vec![joining(&self.core.me.card(), true)]
-            }
+            Phase::New | Phase::Booting => vec![joining(&self.core.me.card(), true)],
+            Phase::Left(_) => vec![MemberInfo {
+                state: "UL".to_owned(),
+                note: "This node has left its cluster. Ask another node for the members."
+                    .to_owned(),
+                ..joining(&self.core.me.card(), true)
+            }],
             Phase::Founding(founding) => {
                 let mut cards = founding.present(&self.core.me);
                 let mine = self.core.me.card();
