@@ -212,6 +212,18 @@ fn a_node_serves_10_000_clients_of_which_5_000_wait() {
     let mut lines = BufReader::new(node.0.stdout.as_mut().expect("piped")).lines();
     assert!(lines.any(|line| line.expect("text").starts_with("serving cluster")));
 
+    // Redis clients come first, because only they may be idle for ever. Polls and idle HTTP
+    // connections end after a minute.
+    let ping = || {
+        let mut redis = Http::to(addr);
+        redis.send(b"PING\r\n");
+        match redis.line() {
+            reply if reply == "+PONG" => Ok(redis),
+            refusal => Err(refusal),
+        }
+    };
+    let mut others = Vec::from_iter((0..4_999).map(|_| ping().expect("a client below the limit")));
+
     let mut first = Http::to(addr);
     let absent = first.ask("GET /v1/kv/b/k?wait=1s", &[], b"");
     let mut polls = Vec::new();
@@ -227,16 +239,6 @@ fn a_node_serves_10_000_clients_of_which_5_000_wait() {
     let above = first.ask("GET /v1/kv/b/k?wait=1m", &[("if-none-match", ABSENT)], b"");
     assert_eq!(above.problem(), "503 too_many_waiting");
 
-    let ping = || {
-        let mut redis = Http::to(addr);
-        redis.send(b"PING\r\n");
-        match redis.line() {
-            reply if reply == "+PONG" => Ok(redis),
-            refusal => Err(refusal),
-        }
-    };
-    let others = (1 + polls.len()..10_000).map(|_| ping().expect("a client below the limit"));
-    let mut others = Vec::from_iter(others);
     assert_eq!(ping().err().as_deref(), Some("-ERR max number of clients reached"));
     let mut above = Http::to(addr);
     assert_eq!(above.ask("GET /v1/kv/b/k", &[], b"").status, 503);
