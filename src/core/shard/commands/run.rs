@@ -221,6 +221,10 @@ impl Coordinator<'_> {
     /// Runs one request as far as it gets in this round.
     fn run_job(&mut self, group: &Group, job: &mut Job, round: &mut Round) -> Ending {
         if !job.has_begun && job.request.deadline <= self.core.now.elapsed {
+            // The replicas have answered. The time went by at this node's disk, or behind other requests.
+            if group.stage == Stage::Paused {
+                return Ending::Failed(FailureReason::Overloaded);
+            }
             let Survey { answered, needed, .. } = group.survey;
             let (answered, needed) = (answered.min(needed.saturating_sub(1)).into(), needed.into());
             return Ending::Failed(

@@ -90,8 +90,9 @@ impl Shard {
                 let load = self.core.loads.on_read(&mut self.core.store, ticket, result);
                 self.core.ready.extend(load.map(Ready::Loaded));
                 self.core.metrics.deferred_reads += 1;
-                for held in self.core.gate.on_read(ticket) {
-                    self.resume(held);
+                if let Some((token, released)) = self.core.gate.on_read(ticket) {
+                    released.into_iter().for_each(|held| self.resume(held));
+                    self.core.gate.forget_if_due(token);
                 }
             }
             Event::Woken(away) => {

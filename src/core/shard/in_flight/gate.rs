@@ -97,9 +97,12 @@ impl Attempt {
 /// What has been read for the commands on one key.
 #[derive(Debug, Default)]
 struct Warmed {
-    values: BTreeSet<Dot>,
-    rows: BTreeSet<ColdRows>,
+    /// Each with the last read of the attempt that first needed it.
+    values: BTreeMap<Dot, ReadTicket>,
+    rows: BTreeMap<ColdRows, ReadTicket>,
     attempts: u32,
+    /// Whether commands have ended while others waited. All this is forgotten when none waits any more.
+    is_due: bool,
     /// The seed of a random choice, so that the next attempt needs what has been read.
     seed: Option<u64>,
 }
@@ -173,9 +176,9 @@ impl Gate {
         queue.held.push_back((*queue.reads.last().expect("the gate is closed"), work));
     }
 
-    /// Handles a finished read, and returns the work that can go on, oldest first.
-    pub(in crate::shard) fn on_read(&mut self, ticket: ReadTicket) -> Vec<Held> {
-        let Some(token) = self.tickets.remove(&ticket) else { return Vec::new() };
+    /// Handles a finished read. Returns its token, and the work that can go on, oldest first.
+    pub(in crate::shard) fn on_read(&mut self, ticket: ReadTicket) -> Option<(Token, Vec<Held>)> {
+        let token = self.tickets.remove(&ticket)?;
         let queue = self.queues.get_mut(&token).expect("a ticket belongs to a queue");
         queue.reads.remove(&ticket);
         let oldest = queue.reads.first().copied();
@@ -186,24 +189,27 @@ impl Gate {
         if oldest.is_none() {
             self.queues.remove(&token);
         }
-        released
+        Some((token, released))
     }
 
     /// Whether commands may still wait for a value. Once it has been read they never do so again, because
     /// some file systems cannot tell that it is cached. Until then, other commands on the key may need it too.
     pub(in crate::shard) fn may_wait_for(&self, token: Token, value: Dot) -> bool {
-        let warmed = self.warmed.get(&token);
-        warmed.is_none_or(|it| {
-            it.attempts < ATTEMPTS_MAX && (!it.values.contains(&value) || self.is_closed(token))
-        })
+        self.may_wait(token, |warmed| warmed.values.get(&value))
     }
 
     /// The same for rows of the index.
     pub(in crate::shard) fn may_wait_for_rows(&self, token: Token, rows: &ColdRows) -> bool {
-        let warmed = self.warmed.get(&token);
-        warmed.is_none_or(|it| {
-            it.attempts < ATTEMPTS_MAX && (!it.rows.contains(rows) || self.is_closed(token))
-        })
+        self.may_wait(token, |warmed| warmed.rows.get(rows))
+    }
+
+    fn may_wait(&self, token: Token, read_by: impl Fn(&Warmed) -> Option<&ReadTicket>) -> bool {
+        let Some(warmed) = self.warmed.get(&token) else { return true };
+        // Later reads must not count. On a busy key some are always in flight, so commands would
+        // read the same bytes again and again, and keep each other waiting.
+        let oldest = self.queues.get(&token).and_then(|queue| queue.reads.first());
+        let is_in_flight = |last| oldest.is_some_and(|oldest| oldest <= last);
+        warmed.attempts < ATTEMPTS_MAX && read_by(warmed).is_none_or(is_in_flight)
     }
 
     /// Returns whether an attempt has begun any read. Its commands then wait, and begin again.
@@ -211,10 +217,15 @@ impl Gate {
         if attempt.reads == 0 {
             return false;
         }
+        let last = *self.queues[&token].reads.last().expect("the reads have closed the gate");
         let warmed = self.warmed.entry(token).or_default();
         warmed.attempts += u32::from(!attempt.is_full());
-        warmed.values.extend(attempt.values);
-        warmed.rows.extend(attempt.rows);
+        for value in attempt.values {
+            warmed.values.entry(value).or_insert(last);
+        }
+        for rows in attempt.rows {
+            warmed.rows.entry(rows).or_insert(last);
+        }
         true
     }
 
@@ -239,8 +250,20 @@ impl Gate {
         }
     }
 
-    /// Forgets what has been read for the commands on a key.
+    /// Forgets what has been read for the commands on a key. While other commands wait, that is put off,
+    /// because they would have to begin their reads again.
     pub(in crate::shard) fn forget(&mut self, token: Token) {
-        self.warmed.remove(&token);
+        if !self.is_closed(token) {
+            self.warmed.remove(&token);
+        } else if let Some(warmed) = self.warmed.get_mut(&token) {
+            warmed.is_due = true;
+        }
+    }
+
+    /// Forgets what was put off, after the work that a read has released has run.
+    pub(in crate::shard) fn forget_if_due(&mut self, token: Token) {
+        if self.warmed.get(&token).is_some_and(|warmed| warmed.is_due) {
+            self.forget(token);
+        }
     }
 }

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Epoch, MemberNumber, Token};
+use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{
-    Basis, FailureReason, Frame, Get, Level, Outcome, Payload, PeerMessage, Put, Request, Response,
-    RetiredDotsRequest,
+    Action, Basis, Command, Commands, FailureReason, Frame, Get, Increment, Level, Operation,
+    Outcome, Payload, PeerMessage, Put, Request, Response, RetiredDotsRequest,
 };
 
 use super::cluster::{Cluster, Plan};
-use crate::shard::Event;
+use crate::shard::{Event, ShardConfig};
 use crate::storage::{Fault, IndexOptions};
 
 fn key() -> Key {
@@ -42,6 +43,52 @@ fn get(request: u64) -> Frame<Request> {
     let (floor, level) = (bytes::Bytes::new(), Level::One);
     let get = Get { key: key(), floor, level, timeout_ms: 1_000, forwarded: false };
     frame(request, Request::from(get))
+}
+
+fn command(request: u64, command: Command) -> Frame<Request> {
+    let commands = Commands::new(vec![command], Level::One, String::new());
+    let operation = Operation::new(key(), Action::Commands(commands)).with_level(Level::One, true);
+    frame(request, Request::Operation(operation))
+}
+
+/// A node with a counter. Its disk cannot tell what it has cached, so the value seems cold however often
+/// it is read.
+fn node_with_cold_counter() -> Cluster {
+    let mut cluster = Cluster::new(Plan { nodes: 1, replica_set: vec![1], ..Plan::default() });
+    let increment = Command::increment(DataType::String, "".into(), Increment::Integer(5));
+    cluster.client(1, command(1, increment));
+    cluster.settle();
+    cluster.kill_and_restart(1, false);
+    cluster.delay_reads(1);
+    cluster
+}
+
+#[test]
+fn a_command_whose_value_takes_too_long_does_not_blame_the_replicas() {
+    let mut cluster = node_with_cold_counter();
+    cluster.client(1, command(2, Command::GET));
+    cluster.now += ShardConfig::default().timeout_default;
+    cluster.step(1, 0, Event::Tick);
+    let reply = cluster.reply(2).map(|reply| &reply.message);
+    assert_eq!(reply, Some(&Response::Failure(FailureReason::Overloaded)));
+}
+
+#[test]
+fn a_command_whose_value_has_been_read_does_not_wait_for_later_commands_on_its_key() {
+    let mut cluster = node_with_cold_counter();
+    cluster.client(1, command(2, Command::GET));
+    let reads = cluster.take_reads(1);
+    // One later command begins a read of its own, and another ends without any.
+    cluster.client(1, command(3, Command::GET));
+    cluster.client(1, command(4, Command::Describe));
+    assert!(cluster.reply(2).is_none() && cluster.reply(4).is_some());
+
+    reads.into_iter().for_each(|read| cluster.step(1, 0, read));
+    let first = cluster.reply(2).expect("its value has been read").message.clone();
+    assert!(!matches!(first, Response::Failure(_)), "{first:?}");
+    assert!(cluster.reply(3).is_none(), "its own read is still in flight");
+    cluster.settle();
+    assert_eq!(cluster.reply(3).map(|reply| &reply.message), Some(&first));
 }
 
 #[test]

@@ -493,6 +493,13 @@ impl Cluster {
         }
     }
 
+    /// The results of the reads that a node's first shard has begun. They stay in flight until the caller
+    /// hands them in.
+    pub(in crate::shard) fn take_reads(&mut self, node: u16) -> Vec<Event> {
+        let reads = self.hosts[&(node, 0)].disk.take_due_reads();
+        reads.into_iter().map(|(ticket, result)| Event::Read(ticket, result)).collect()
+    }
+
     fn complete_reads(&mut self) -> bool {
         let mut any = false;
         let places: Vec<(u16, u16)> = self.hosts.keys().copied().collect();
