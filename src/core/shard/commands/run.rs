@@ -223,7 +223,10 @@ impl Coordinator<'_> {
         if !job.has_begun && job.request.deadline <= self.core.now.elapsed {
             // The replicas have answered. The time went by at this node's disk, or behind other requests.
             if group.stage == Stage::Paused {
-                return Ending::Failed(FailureReason::Overloaded);
+                return Ending::Failed(match self.core.gate.is_closed(group.token) {
+                    true => FailureReason::DiskReadTimedOut,
+                    false => FailureReason::Overloaded,
+                });
             }
             let Survey { answered, needed, .. } = group.survey;
             let (answered, needed) = (answered.min(needed.saturating_sub(1)).into(), needed.into());

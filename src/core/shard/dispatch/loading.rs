@@ -167,7 +167,7 @@ impl Core {
         let token = Token::of(request.keyed().expect("it has a key").key);
         let left_ms = deadline.saturating_sub(self.now.elapsed).as_millis() as u32;
         if left_ms == 0 {
-            return self.refuse(reply_to, token, FailureReason::Overloaded);
+            return self.refuse(reply_to, token, FailureReason::DiskReadTimedOut);
         }
         *request.hop_mut().expect("it has a key").timeout_ms = left_ms;
         match stage {

@@ -70,7 +70,7 @@ fn a_command_whose_value_takes_too_long_does_not_blame_the_replicas() {
     cluster.now += ShardConfig::default().timeout_default;
     cluster.step(1, 0, Event::Tick);
     let reply = cluster.reply(2).map(|reply| &reply.message);
-    assert_eq!(reply, Some(&Response::Failure(FailureReason::Overloaded)));
+    assert_eq!(reply, Some(&Response::Failure(FailureReason::DiskReadTimedOut)));
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn a_request_whose_index_rows_take_too_long_is_refused_in_time_and_has_no_effect
     cluster.now += timeout;
     cluster.step(1, 0, Event::Tick);
     let reply = cluster.reply(1).map(|reply| &reply.message);
-    assert_eq!(reply, Some(&Response::Failure(FailureReason::Overloaded)));
+    assert_eq!(reply, Some(&Response::Failure(FailureReason::DiskReadTimedOut)));
     cluster.settle();
     assert_eq!(cluster.shard(1, slot).store().entry(slot, &cold), Some(before));
 }

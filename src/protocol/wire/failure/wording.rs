@@ -409,8 +409,8 @@ impl FailureReason {
                 "try another node",
             ),
             Self::DiskReadTimedOut => full(
-                "this node's disk did not deliver the values in time",
-                NOT_CHANGED_BY_READ,
+                "a replica's disk did not deliver the values in time",
+                NOT_DONE,
                 "try again, or try another node",
             ),
 
