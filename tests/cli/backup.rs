@@ -134,6 +134,16 @@ fn a_start_from_a_backup_without_a_readable_manifest_is_reported() {
     let told = run(&["verify", &path("damaged")]).with(1).out;
     assert!(told.contains("missing or shortened files are not noticed"), "{told}");
 
+    let target = Peer::start(path("target").as_ref());
+    let told = target.run(&["import", &path("missing"), "--skip-existing"]).with(2).err;
+    let advised = format!("ringdove import {} --salvage --skip-existing", path("missing"));
+    assert!(told.contains(&advised), "{told}");
+    let told =
+        target.run(&["import", &path("missing"), "--salvage", "--skip-existing"]).with(0).err;
+    assert!(told.contains("keys may be missing"), "{told}");
+    assert_eq!(target.run(&["get", "cart"]).with(0).out, "tea");
+    target.stop();
+
     for name in ["intact", "damaged", "missing"] {
         let data = path(name);
         let start = ["start", "--listen", "127.0.0.1:0", "--data", &data];

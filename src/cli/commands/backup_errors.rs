@@ -15,9 +15,6 @@ use crate::cli::render::{checked_json, checked_text};
 use crate::cli::words::count;
 use crate::server;
 
-/// The advice for a backup without its manifest.
-const COPY_AGAIN: &str = "copy the backup again from its source, or use another backup";
-
 /// The command that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::cli) enum BackupOperation {
@@ -85,7 +82,7 @@ pub(in crate::cli) fn damaged(checked: &CheckReport, dir: &Path, data: Option<&P
     let only_logs = checked.damage.iter().all(|damage| is_log(&damage.file));
     let has_manifest = dir.join(MANIFEST).exists();
     let next = if !has_manifest && server::is_backup(dir) {
-        COPY_AGAIN.to_owned()
+        no_manifest_advice(dir)
     } else if has_manifest {
         let others = "use another backup; or start the node with an empty directory: it gets its data from the other \
                       replicas";
@@ -101,6 +98,12 @@ pub(in crate::cli) fn damaged(checked: &CheckReport, dir: &Path, data: Option<&P
     };
     let doing = if data.is_some() { BackupOperation::Restore } else { BackupOperation::Verify };
     CliError::new(Exit::Error, has_damage(checked, dir), doing.state(), next)
+}
+
+/// The advice for a backup without its manifest.
+fn no_manifest_advice(backup: &Path) -> String {
+    let copy_again = "copy the backup again from its source, or use another backup";
+    format!("{copy_again}\n{}", salvage_advice(backup, None))
 }
 
 /// The advice on how to recover the readable data of a damaged backup.
@@ -143,7 +146,7 @@ pub(in crate::cli) fn failed(error: &BackupError, doing: BackupOperation) -> Cli
         BackupError::Foreign { .. } => {
             (Exit::Error, "use the release that wrote it, or a later one".to_owned())
         }
-        BackupError::NoManifest(dir) if server::is_backup(dir) => (Exit::Usage, COPY_AGAIN.to_owned()),
+        BackupError::NoManifest(dir) if server::is_backup(dir) => (Exit::Usage, no_manifest_advice(dir)),
         BackupError::NoManifest(_) => (
             Exit::Usage,
             "name a directory that the command `backup` made; for a plain copy, start the node on it with --restored"

@@ -42,7 +42,15 @@ pub(super) async fn import_backup(
 ) -> Result<Exit, CliError> {
     let backup = args.source.clone();
     let verified = rt::blocking(move || verify_backup(&backup)).await;
-    let (checked, coverage) = verified.map_err(|why| failed(&why, BackupOperation::Import))?;
+    let (checked, coverage) = match verified {
+        Err(BackupError::NoManifest(_)) if args.salvage => {
+            return import_salvaged(common, args, output).await;
+        }
+        Err(why @ BackupError::NoManifest(_)) => {
+            return Err(sparing_keys(failed(&why, BackupOperation::Import), args));
+        }
+        verified => verified.map_err(|why| failed(&why, BackupOperation::Import))?,
+    };
     let notes = match coverage {
         Some(coverage) => render::coverage_text(coverage.share, coverage.catching_up),
         None if has_intact_logs(&checked) => {
@@ -50,14 +58,19 @@ pub(super) async fn import_backup(
         }
         None if args.salvage => return import_salvaged(common, args, output).await,
         None => {
-            let mut failure = unusable(&checked, &args.source, BackupOperation::Import, output);
-            // The advice ends with a command, which must not touch the keys that this one would spare.
-            failure.next.extend(args.skip_existing.then_some(" --skip-existing"));
-            return Err(failure);
+            let failure = unusable(&checked, &args.source, BackupOperation::Import, output);
+            return Err(sparing_keys(failure, args));
         }
     };
     notes.lines().for_each(|line| output.note(line));
     import_logs(common, args, args.source.clone(), checked.logs.len(), output).await
+}
+
+/// Completes the `import` command with which the advice of an error ends. That command must not touch
+/// the keys that this one would spare.
+fn sparing_keys(mut failure: CliError, args: &ImportArgs) -> CliError {
+    failure.next.extend(args.skip_existing.then_some(" --skip-existing"));
+    failure
 }
 
 /// Writes the values in the data directory of a node that was in a cluster with others. The caller
@@ -80,7 +93,7 @@ pub(super) async fn import_member(
     import_logs(common, args, args.source.clone(), checked.logs.len(), output).await
 }
 
-/// Writes the intact values of a backup whose logs are damaged.
+/// Writes the intact values of a backup whose logs are damaged, or may be incomplete.
 async fn import_salvaged(
     common: &Common,
     args: &ImportArgs,
