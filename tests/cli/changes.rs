@@ -72,6 +72,11 @@ fn a_member_that_is_asked_to_leave_itself_says_when_it_has_left() {
     assert!(told.err.contains(said), "{}", told.err);
     let members = three.at(0).run(&["members", "-o", "json"]).with(0).json();
     assert_eq!(members.as_array().map(Vec::len), Some(2), "{members}");
+    // It no longer learns of changes, so it must not answer from its last ring.
+    for command in [&["ring"][..], &["bucket", "list"], &["copy-rate"]] {
+        let told = three.at(1).run(command);
+        assert!(told.code != 0 && told.err.contains("has left the cluster"), "{}", told.err);
+    }
 }
 
 #[test]

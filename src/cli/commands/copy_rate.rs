@@ -1,6 +1,7 @@
 //! `copy-rate`: shows or sets the cluster's limit on the bytes that each member copies in a second.
 
 use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::wire::Question;
 use serde::Serialize;
 
 use super::databases::change_setting;
@@ -24,7 +25,11 @@ pub(super) async fn copy_rate(
     let wanted = args.rate.as_deref().map(parse).transpose()?;
     let client = connect(common).await?;
     let bytes_per_second = match wanted {
-        None => client.placement().await?.and_then(|it| it.copy_rate),
+        None => match client.placement().await? {
+            Some(placement) => placement.copy_rate,
+            // Either the node is of a release without this setting, or it is in no cluster and refuses this.
+            None => client.ask(Question::Ring).await.map(|_| None)?,
+        },
         Some(rate) => {
             change_setting(&client, SettingChange::CopyRate(rate), output).await?;
             rate

@@ -646,22 +646,29 @@ impl ControlLoop {
                 self.reply(origin, self.no_ring());
             }
             ClusterRequest::RedisSettings => {
-                let settings = self.context.view().map(|view| view.ring.policies.redis().clone());
+                let settings = self.current_view().map(|view| view.ring.policies.redis().clone());
                 let answer = settings.map(ClusterAnswer::RedisSettings);
                 self.reply(origin, answer.map_or_else(|| self.no_ring(), Response::ClusterAnswer));
             }
             ClusterRequest::Policies => {
                 let list = self
-                    .context
-                    .view()
+                    .current_view()
                     .map(|view| PolicyList { policies: view.ring.policies.list() });
                 self.reply(origin, list.map_or_else(|| self.no_ring(), Response::Policies));
             }
         }
     }
 
+    /// The view of a member. A node that has left keeps its last one, which is no longer updated.
+    fn current_view(&self) -> Option<Arc<View>> {
+        self.context.view().filter(|view| view.is_member())
+    }
+
     /// The refusal of a request to show a part of the ring, while there is none.
     fn no_ring(&self) -> Response {
+        if self.control.has_left() {
+            return Response::Failure(FailureReason::LeftCluster);
+        }
         let waiting_for = self.control.status_part().waiting;
         Response::Failure(FailureReason::NoRingToShow { waiting_for })
     }
