@@ -9,6 +9,7 @@ use ringdove_protocol::wire::{
 
 use crate::cli::args::{Common, Format, StatusArgs};
 use crate::cli::connection::connect_as_observer;
+use crate::cli::connection::fallback::minority_note;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
@@ -41,6 +42,9 @@ pub(crate) async fn status(
         Format::Table => render::status_text(&status, details, output.width, output.paint),
         Format::Json => render::status_json(&status, details),
     });
+    if let Some(note) = minority_note(common, &status) {
+        output.note(&note);
+    }
     let degraded = (args.check || args.wait.is_some()) && !is_healthy(&status);
     Ok(if degraded { Exit::Degraded } else { Exit::Ok })
 }

@@ -9,7 +9,7 @@ use std::sync::Once;
 use ringdove_client::RequestError;
 use ringdove_io::security::Credentials;
 use ringdove_protocol::shell;
-use ringdove_protocol::wire::{Answer, MemberInfo, Question};
+use ringdove_protocol::wire::{Answer, MemberInfo, Question, Status};
 
 use super::{Client, Dialler, is_down, with_port};
 use crate::cli::args::{Common, DEFAULT_ENDPOINT};
@@ -34,8 +34,7 @@ pub(super) async fn open(
     credentials: Option<Credentials>,
 ) -> Result<Client, CliError> {
     let dialler = Dialler::of(common);
-    let seeds = common.seeds.iter().map(|seed| with_port(seed));
-    let seeds = Vec::from_iter(seeds.filter(|seed| !endpoints.contains(seed)));
+    let seeds = other_seeds(common, &endpoints);
     let opened = dialler.clone().open(&endpoints, credentials.clone()).await;
     if seeds.is_empty() {
         return Ok(opened?);
@@ -64,6 +63,11 @@ pub(super) async fn open(
     let client = dialler.open(&[seeds, endpoints].concat(), credentials).await?;
     note_once(common, &format!("{problem}; using {} of RINGDOVE_SEEDS", name_of(&client)));
     Ok(client)
+}
+
+fn other_seeds(common: &Common, endpoints: &[String]) -> Vec<String> {
+    let seeds = common.seeds.iter().map(|seed| with_port(seed));
+    seeds.filter(|seed| !endpoints.contains(seed)).collect()
 }
 
 /// If a client's node reaches no majority of the members, connects to a member that does.
@@ -117,10 +121,22 @@ fn advising_seeds(error: RequestError, seeds: &[String]) -> CliError {
     let is_down = is_down(&error);
     let mut error = CliError::from(error);
     if is_down {
-        let others = shell::option("--endpoint", seeds.join(","));
-        error.next = format!("to ask another node of RINGDOVE_SEEDS, add {others}");
+        error.next = seeds_advice(seeds);
     }
     error
+}
+
+/// The note for a report of a default node that is cut off from most members, or is in no cluster.
+pub(crate) fn minority_note(common: &Common, status: &Status) -> Option<String> {
+    let endpoints = Vec::from_iter(common.endpoint.iter().map(|it| with_port(it)));
+    let seeds = other_seeds(common, &endpoints);
+    let has_majority = status.members_up * 2 > status.members;
+    (!has_majority && !seeds.is_empty()).then(|| seeds_advice(&seeds))
+}
+
+fn seeds_advice(seeds: &[String]) -> String {
+    let others = shell::option("--endpoint", seeds.join(","));
+    format!("to ask another node of RINGDOVE_SEEDS, add {others}")
 }
 
 #[cfg(test)]
@@ -213,8 +229,9 @@ mod tests {
                 await_members(node, |members| count(members, "UN") == 3).await;
             }
             let common = flags("put k v", ann.addr(), &bob);
-            drop(connect(&common).await.unwrap());
+            let healthy = connect(&common).await.unwrap().status().await.unwrap();
             assert_eq!(failover_note(), None);
+            assert_eq!(minority_note(&common, &healthy), None);
 
             links.split(&[&[ann.addr()], &[bob.addr(), cyd.addr()]]);
             await_members(&ann, |members| count(members, "DN") == 2).await;
@@ -237,6 +254,9 @@ mod tests {
             }
             let status = connect(&flags("status", ann.addr(), &bob)).await.unwrap();
             assert_eq!(name_of(&status), "ann");
+            let note =
+                minority_note(&common, &status.status().await.unwrap()).expect("it is alone");
+            assert!(note.ends_with(&format!("add --endpoint {}", bob.addr())), "{note}");
 
             // Without a majority anywhere, no other member is a better choice.
             links.split(&[&[ann.addr()], &[bob.addr()], &[cyd.addr()]]);
