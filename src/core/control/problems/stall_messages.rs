@@ -7,7 +7,7 @@ use super::kinds::Problem;
 /// The fact, the effect and the remedy of a problem; `None` if its text is not in this module.
 pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
     let effect = |is_avoided: bool| match is_avoided {
-        true => "Requests do without it until it has worked for 10 s.".to_owned(),
+        true => "Other members do without it until it has worked for 10 s.".to_owned(),
         false => "Requests still need it, and may time out.".to_owned(),
     };
     Some(match problem {
