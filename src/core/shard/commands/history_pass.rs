@@ -101,6 +101,10 @@ impl HistoryPass {
         if has_confirmations(core) { self.credit.available(core.versions_added) } else { 0 }
     }
 
+    pub(super) fn sweeps_in_flight(&self) -> usize {
+        self.in_flight.len()
+    }
+
     /// Whether another sweep may begin.
     fn has_room(&self, core: &Core) -> bool {
         let most = if self.earned(core) > 0 { EARNED_IN_FLIGHT_MAX } else { SWEEPS_IN_FLIGHT_MAX };

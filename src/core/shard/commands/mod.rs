@@ -104,6 +104,12 @@ impl State {
         sweeps.into_iter().flatten().min()
     }
 
+    /// The most requests that the sweeps in flight can have. Each has a group, and the survey or the
+    /// batch for which that waits.
+    pub(super) fn requests_of_sweeps(&self) -> usize {
+        2 * (self.sweeper.sweeps_in_flight() + self.history.sweeps_in_flight())
+    }
+
     /// For how long the keys and versions that are being swept have been due, in milliseconds.
     pub(super) fn expiry_backlog_ms(&self, core: &Core) -> u64 {
         self.sweeper.backlog_ms(core).max(self.history.backlog_ms(core))

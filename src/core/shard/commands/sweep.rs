@@ -95,6 +95,10 @@ impl Sweeper {
         if has_confirmations(core) { self.credit.available(added) } else { 0 }
     }
 
+    pub(super) fn sweeps_in_flight(&self) -> usize {
+        self.in_flight.len()
+    }
+
     /// Whether another sweep may begin.
     fn has_room(&self, core: &Core) -> bool {
         let most = if self.earned(core) > 0 { EARNED_IN_FLIGHT_MAX } else { SWEEPS_IN_FLIGHT_MAX };

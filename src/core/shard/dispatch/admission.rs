@@ -76,11 +76,12 @@ impl Shard {
     }
 
     /// How many requests count against the limits, and the bytes in flight. Removals of expired
-    /// values have their own limit. They may wait long for a majority, and must not keep clients
-    /// out meanwhile.
+    /// values and sweeps have their own limits. They may wait long for other replicas, and must not
+    /// keep clients out meanwhile.
     fn admitted(&self) -> (usize, u64) {
         let (requests, bytes) = self.in_flight();
-        (requests.saturating_sub(self.removals.count()), bytes)
+        let background = self.removals.count() + self.commands.requests_of_sweeps();
+        (requests.saturating_sub(background), bytes)
     }
 
     /// Whether the shard is shedding load. While it is, the driver also refuses the excess requests

@@ -12,7 +12,7 @@ use ringdove_protocol::wire::{
     Basis, FailureCode, Frame, Level, Put, Question, Request, Response, Ttl, Write,
 };
 
-use super::cluster::{Cluster, Plan};
+use super::cluster::{Cluster, Plan, keep_history};
 use crate::shard::{Effect, Event, Now, Origin, Shard, ShardConfig};
 use crate::storage::{MemoryDisk, Options, Store};
 
@@ -119,6 +119,28 @@ fn removals_of_expired_values_leave_room_for_clients() {
         cluster.client(1, frame(request, put("k", 1)));
     }
     let codes = [5, 6, 7].map(|request| code(&cluster, request));
+    assert_eq!(codes, [None, None, Some(FailureCode::Overloaded)]);
+}
+
+#[test]
+fn the_pruning_of_history_leaves_room_for_clients() {
+    let mut plan = Plan { nodes: 3, ..Plan::default() };
+    plan.config.requests_max = 2;
+    keep_history(&mut plan.policies, Some(2_000));
+    plan.policies.end_preparation(0);
+    let mut cluster = Cluster::new(plan);
+    for request in 1..=2 {
+        cluster.client(1, frame(request, Put { basis: Basis::Overwrite, ..put("k", 1) }));
+        cluster.settle();
+    }
+    // The batch that prunes the first version does not arrive, so that its sweep stays in flight.
+    cluster.held_kind = Some("WriteBatch".to_owned());
+    cluster.wait(Duration::from_millis(4_500));
+    assert_eq!(cluster.shard(1, Token::of(&put("k", 1).key).slot()).metrics().requests, 2);
+    for request in 3..=5 {
+        cluster.client(1, frame(request, put("other", 1)));
+    }
+    let codes = [3, 4, 5].map(|request| code(&cluster, request));
     assert_eq!(codes, [None, None, Some(FailureCode::Overloaded)]);
 }
 
