@@ -98,25 +98,21 @@
 //! | `rt-async-std` | yes | everything that waits runs on async-std |
 //! | `rt-smol` | no | everything that waits runs on smol; needs `default-features = false` |
 //!
-//! # Stable paths
+//! # Modules
 //!
 //! | module | contents |
 //! |---|---|
 //! | [`client`] | requests to a cluster, and every type that they name |
 //! | [`key`] | buckets, keys and their limits |
 //! | [`server`] | a node to embed, and backups |
+//! | [`security`] | secrets and tokens |
 //! | [`rt`] | the runtime that the client and the node use |
 //!
-//! A program that uses only these four modules compiles with every later release. Their structs
-//! gain no public field and their enums no variant, unless they are marked `#[non_exhaustive]`.
-//! The exceptions grow with the protocol: the frame kinds and the messages between members behind
-//! [`client::Message`], and the ring inside [`client::Explanation`].
+//! The API is what this documentation shows. A later release may add fields to a struct, so build
+//! one with `..` from its constructor or its default. It may add variants to an enum, so end a
+//! `match` with `_`. Any other break has an upgrade step in the changelog.
 //!
-//! [`security`] has the secrets and tokens, and `cli` is the command. The modules `causality`,
-//! `control`, `fields`, `resp`, `ring`, `rules`, `shard`, `storage`, `types` and `wire` are
-//! internal and hidden from this documentation. Their released paths keep resolving, but the fields
-//! and signatures behind those paths may change. [`docs::architecture`] describes them, and the
-//! crates `ringdove-protocol` and `ringdove-core` have their reference.
+//! `cli` is the command. [`docs::architecture`] describes the internal crates.
 
 #[cfg(any(doc, test))]
 pub mod docs;
@@ -124,17 +120,13 @@ pub mod docs;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 
-// The released paths of other crates. The parts of this crate name those crates instead.
+// The parts of this crate name those crates instead.
 #[doc(inline)]
 pub use ringdove_client as client;
-#[doc(hidden)]
-pub use ringdove_core::{control, resp, shard, storage};
 #[doc(inline)]
 pub use ringdove_io::{rt, security};
 #[doc(inline)]
 pub use ringdove_protocol::key;
-#[doc(hidden)]
-pub use ringdove_protocol::{causality, fields, ring, rules, timeouts, types, wire};
 
 // What people and HTTP clients read.
 #[cfg(any(feature = "cli", feature = "http"))]

@@ -300,8 +300,6 @@ use retry_policy::millis;
 use ringdove_protocol::timeouts::TimeoutFactor;
 use ringdove_protocol::wire::{Consistency, Hello, NAME_BYTES_MAX, Purpose, Request, Response};
 
-ringdove_protocol::released_names!(client);
-
 /// Options that all requests of a client share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientOptions {

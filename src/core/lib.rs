@@ -1,20 +1,9 @@
-//! The core of Ringdove: the storage engine, the Redis commands, and the state machines of the
-//! protocols. It has no networking and no async runtime.
+//! The data plane of Ringdove: the storage engine, and the shard, which is the state machine for
+//! reads, writes and replication. It has no networking and no async runtime.
 //!
-//! Programs should use the crate `ringdove`, which re-exports these modules. They are a separate
-//! crate so that they compile in parallel with the libraries for TLS and the command line, and so
-//! that their tests build without those libraries.
+//! Programs should use the crate `ringdove`. This one is separate so that it compiles in parallel
+//! with the libraries for TLS and the command line, and so that its tests build without them.
 
-pub mod units;
-
-pub mod resp;
-pub mod storage;
-
-// Pure logic.
 mod expiry;
 pub mod shard;
-
-pub mod control;
-
-mod aliases;
-ringdove_protocol::released_names!(core);
+pub mod storage;

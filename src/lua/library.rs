@@ -6,8 +6,8 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use mlua::{FromLuaMulti, Function, IntoLuaMulti, Lua, MultiValue, Scope, Table, Value};
-use ringdove_core::resp::{RedisCall, ScriptValue};
 use ringdove_protocol::wire::ScriptBudget;
+use ringdove_resp::{RedisCall, ScriptValue};
 use sha1::Sha1;
 
 use super::errors::{coded, is_coded, message, of_function, script_line};

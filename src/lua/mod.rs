@@ -29,8 +29,8 @@ use mlua::{Function, HookTriggers, Lua, StdLib, Value, VmState};
 
 use errors::SCRIPT_NAME;
 use meter::Meter;
-use ringdove_core::resp::{Interpreter, Program, RedisCall, ScriptValue};
 use ringdove_protocol::wire::{ScriptBudget, ScriptFailure};
+use ringdove_resp::{Interpreter, Program, RedisCall, ScriptValue};
 use states::{Sandbox, new_state};
 
 /// The instructions between two checks of the limits. They are few, because one instruction on a

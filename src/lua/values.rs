@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use mlua::{Lua, Table, Value};
-use ringdove_core::resp::{Arguments, ScriptValue};
 use ringdove_protocol::wire::{SCRIPT_MEMORY_MAX, ScriptFailure};
+use ringdove_resp::{Arguments, ScriptValue};
 
 use super::meter::Meter;
 

@@ -28,8 +28,6 @@ pub trait WriteFields {
     fn put_varint(&mut self, value: u64);
     /// A varint length, then that many bytes.
     fn put_byte_string(&mut self, bytes: &[u8]);
-
-    crate::released_names!(fields::WriteFields);
 }
 
 // The methods are inlined, because a call would cost more than most of their bodies.

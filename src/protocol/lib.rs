@@ -13,6 +13,7 @@ pub mod rules;
 pub mod shell;
 pub mod switch;
 pub mod timeouts;
+pub mod units;
 
 pub mod causality;
 pub mod ring;
@@ -21,5 +22,3 @@ pub mod wire;
 
 #[cfg(any(feature = "node", test))]
 pub mod testing;
-
-mod aliases;

@@ -1,6 +1,6 @@
 //! `siblings list` as text and JSON.
 
-use ringdove_core::units::until_caught_up;
+use ringdove_protocol::units::until_caught_up;
 use ringdove_protocol::wire::SiblingList;
 
 use super::columns::columns;

@@ -26,7 +26,7 @@ pub(crate) fn grouped(number: u64) -> String {
     text
 }
 
-pub(crate) use ringdove_core::units::size;
+pub(crate) use ringdove_protocol::units::size;
 
 /// Like `humantime::parse_duration`, but without its panic when the terms add up to exactly 2^64
 /// seconds. No single term can cause that, so the terms are first parsed and added one by one.

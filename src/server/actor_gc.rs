@@ -15,7 +15,7 @@
 //! [`ControlEvent::ActorsSeen`]: super::queues::control_mailbox::ControlEvent::ActorsSeen
 //! [`ControlEvent::RetirementVotes`]: super::queues::control_mailbox::ControlEvent::RetirementVotes
 
-use ringdove_core::control::ControlState;
+use ringdove_control::ControlState;
 use ringdove_core::storage::Store;
 use ringdove_protocol::causality::Actor;
 

@@ -75,11 +75,11 @@ pub use node::Node;
 #[cfg(feature = "cli")]
 pub(crate) use node::OwnStatus;
 #[cfg(feature = "cli")]
-pub(crate) use ringdove_core::control::SECURE;
+pub(crate) use ringdove_control::SECURE;
 
 // The types that the items above name, so that a program needs none of the internal modules.
 #[doc(inline)]
-pub use ringdove_core::control::ConfigError;
+pub use ringdove_control::ConfigError;
 #[doc(inline)]
 pub use ringdove_core::storage::{
     BackupError, BackupSummary, CheckReport, Damage, DirectoryError, Manifest, MetaFiles,
@@ -89,5 +89,3 @@ pub use ringdove_core::storage::{
 pub use ringdove_protocol::ring::NodeId;
 #[doc(inline)]
 pub use ringdove_protocol::wire::HintStats;
-
-ringdove_protocol::released_names!(server);

@@ -24,7 +24,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ringdove_core::control::Notice;
+use ringdove_control::Notice;
 
 /// Further notices of a code are dropped, so that a failing disk cannot fill the memory or the
 /// output of `doctor`.
@@ -96,7 +96,7 @@ impl Notices {
 
 #[cfg(test)]
 mod tests {
-    use ringdove_core::control::Severity;
+    use ringdove_control::Severity;
 
     use super::*;
 

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use ringdove_protocol::wire::{Failure, FailureCode, Message, ttl_of};
+use ringdove_protocol::wire::{Failure, FailureCode, Message, legacy::ttl_of};
 use serde_json::Value;
 
 use super::played::{Port, written};

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use ringdove::rt;
 use ringdove::server::{NodeConfig, StartError, back_up, restore, restore_detached, verify};
-use ringdove_core::control::ControlState;
+use ringdove_control::ControlState;
 use ringdove_core::storage::MetaFiles;
 use ringdove_protocol::wire::Level;
 

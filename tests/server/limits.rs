@@ -4,8 +4,8 @@ use std::net::UdpSocket;
 
 use bytes::Bytes;
 use ringdove::server::{Node, NodeConfig};
-use ringdove_core::resp::{Chunks, Parser, Session, Settings};
 use ringdove_protocol::wire::{Answer, KeyInfo, KeyPage, Response};
+use ringdove_resp::{Chunks, Parser, Session, Settings};
 
 use crate::free_addr;
 use crate::try_start;

@@ -3,7 +3,7 @@
 use ringdove::client::{Level, ProposedChange};
 use ringdove::rt::block_on;
 use ringdove::server::{NodeConfig, back_up, restore_detached};
-use ringdove_core::control::ControlState;
+use ringdove_control::ControlState;
 use ringdove_core::storage::MetaFiles;
 use ringdove_protocol::ring::{MemberNumber, Ring};
 

@@ -46,9 +46,12 @@ const LAYERS: [(&str, &str); 29] = [
 ];
 
 /// What else the folders of the crates contain: their roots, the manual, the entrances for
-/// earlier releases and for the fuzzer, and the helpers that the tests of any part may use.
-const NO_PARTS: [&str; 10] =
-    ["core", "io", "protocol", "build", "lib", "main", "docs", "aliases", "fuzzing", "testing"];
+/// the fuzzer, and the helpers that the tests of any part may use.
+const NO_PARTS: [&str; 9] =
+    ["core", "io", "protocol", "build", "lib", "main", "docs", "fuzzing", "testing"];
+
+/// The parts that are whole crates. In them, `crate::` leads to the part's own modules.
+const CRATES: [&str; 3] = ["client", "control", "resp"];
 
 pub(super) fn source() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
@@ -103,12 +106,13 @@ fn every_part_is_listed() {
 #[test]
 fn each_part_uses_only_what_stands_to_its_left() {
     for (part, may_use) in LAYERS {
-        // The client is a whole crate, so there `crate::` leads to its own modules.
-        let own_root = if part == "client" { "crate::" } else { "self::" };
+        let own_root = if CRATES.contains(&part) { "crate::" } else { "self::" };
         for file in files(&place(part)) {
             // A part of another crate can also be named by that crate's name.
             let code = code(&file).replace(own_root, "");
-            let code = code.replace("ringdove_client::", "crate::client::");
+            let code = CRATES.iter().fold(code, |code, name| {
+                code.replace(&format!("ringdove_{name}::"), &format!("crate::{name}::"))
+            });
             let code = ["ringdove_core::", "ringdove_io::", "ringdove_protocol::"]
                 .iter()
                 .fold(code, |code, name| code.replace(name, "crate::"));
@@ -131,7 +135,7 @@ fn crate_of(path: &Path) -> &Path {
     folders.find(|folder| folder.join("lib.rs").exists()).expect("a path below src")
 }
 
-/// The re-exports that keep released paths alive would let `crate::wire` compile in any crate.
+/// The public re-exports would let `crate::client` or `crate::key` compile in the root crate.
 #[test]
 fn an_import_names_the_crate_that_it_comes_from() {
     for file in files(&source()) {

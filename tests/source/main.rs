@@ -1,6 +1,5 @@
-//! Rules for the source itself: which part may use which, the released paths, and the links.
+//! Rules for the source itself: which part may use which, how requests are classified, and the links.
 
 mod layers;
 mod links;
-mod released;
 mod requests;

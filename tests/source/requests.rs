@@ -114,7 +114,7 @@ fn no_pattern_classifies_a_request_or_peer_message_by_default() {
 
 #[test]
 fn nodes_do_not_use_the_released_enum_that_lacks_operations() {
-    let parts = ["core/shard", "core/resp", "http", "server"];
+    let parts = ["core/shard", "resp", "http", "server"];
     let files = parts.iter().flat_map(|part| files(&source().join(part)));
     for file in files.filter(|file| !is_test(file)) {
         let code = code(&file);

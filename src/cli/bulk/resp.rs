@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use ringdove_core::resp::write_command;
 use ringdove_core::storage::TypedValue;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::RedisSettings;
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::StoredLease;
+use ringdove_resp::write_command;
 
 use super::exported::Exported;
 use crate::cli::output::Output;

@@ -38,7 +38,7 @@ pub(super) async fn copy_rate(
     output.print(match bytes_per_second {
         _ if output.format == Format::Json => render::json_line(&CopyRate { bytes_per_second }),
         Some(rate) => {
-            format!("Each member copies at most {}/s.\n", ringdove_core::units::size(rate))
+            format!("Each member copies at most {}/s.\n", ringdove_protocol::units::size(rate))
         }
         None => "The copy rate has no limit.\n".to_owned(),
     });

@@ -6,8 +6,8 @@
 
 use std::borrow::Cow;
 
-use ringdove_core::resp::RedisAddress;
 use ringdove_io::security::{SECRET_PREFIX, TOKEN_PREFIX};
+use ringdove_resp::RedisAddress;
 
 /// The login in the URLs that help and advice show.
 const EXAMPLE_LOGIN: &str = "USER:PASSWORD";

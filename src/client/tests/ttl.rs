@@ -6,7 +6,8 @@ use super::super::*;
 use super::node::{Node, node, serving, welcome};
 use super::{block_on, connect, key, put_reply};
 use ringdove_protocol::wire::{
-    Greeting, Outcome, PROTOCOL_OPERATIONS, PROTOCOL_TTLS, ttl_of, writer_of,
+    Greeting, Outcome, PROTOCOL_OPERATIONS, PROTOCOL_TTLS,
+    legacy::{ttl_of, writer_of},
 };
 
 const AN_HOUR: Duration = Duration::from_secs(3600);

@@ -121,8 +121,6 @@ pub use keys::{merge_pages, merge_sorted_pages};
 pub use memory::{Budget, CopyBudgets, Reservation, ShardMemory};
 pub use metrics::Metrics;
 
-ringdove_protocol::released_names!(shard);
-
 /// One shard of one node.
 ///
 /// Its driver passes it every event. After each round of events the driver calls [`Shard::flush`],

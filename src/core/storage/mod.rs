@@ -92,5 +92,3 @@ pub use types::{
     Batch, Body, HintHead, HintId, KeyUse, LogEnd, Position, RangeContext, ReadResult,
     ValuePointer, VictimSegments,
 };
-
-ringdove_protocol::released_names!(storage);

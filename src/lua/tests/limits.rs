@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use ringdove_core::resp::ScriptValue::{Array, Integer};
-use ringdove_core::resp::{Interpreter, Program};
 use ringdove_protocol::wire::ScriptBudget;
 use ringdove_protocol::wire::ScriptFailure::{Memory, Reply, Steps, Time};
+use ringdove_resp::ScriptValue::{Array, Integer};
+use ringdove_resp::{Interpreter, Program};
 
 use super::{Lua51, Outcome, PATIENT, run, run_with};
 
@@ -29,7 +29,7 @@ fn each_limit_allows_what_is_just_below_it() {
     for (source, below, above, failure) in table {
         let ends = |size: u32| {
             let value = run_without_time_limit(&source.replace("SIZE", &size.to_string()));
-            value.map(|value| !matches!(value, ringdove_core::resp::ScriptValue::Error(_)))
+            value.map(|value| !matches!(value, ringdove_resp::ScriptValue::Error(_)))
         };
         assert_eq!([ends(below), ends(above)], [Ok(true), Err(failure)], "{source}");
     }

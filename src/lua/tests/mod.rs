@@ -9,9 +9,9 @@ use bytes::Bytes;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use ringdove_core::resp::ScriptValue::{self, Array, Double, Integer, Map, Null, Set, Status};
-use ringdove_core::resp::{Interpreter, Program};
 use ringdove_protocol::wire::{ScriptBudget, ScriptFailure};
+use ringdove_resp::ScriptValue::{self, Array, Double, Integer, Map, Null, Set, Status};
+use ringdove_resp::{Interpreter, Program};
 
 use super::Lua51;
 

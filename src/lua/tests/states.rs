@@ -1,7 +1,7 @@
 //! A Lua state serves many invocations, and none of them can tell.
 
-use ringdove_core::resp::{Interpreter, Program};
 use ringdove_protocol::wire::{ScriptBudget, ScriptFailure};
+use ringdove_resp::{Interpreter, Program};
 
 use super::{Integer, Lua51, Null, PATIENT, ScriptValue};
 use crate::lua::states::kept_buckets;

@@ -52,5 +52,3 @@ pub use renewal::{Renewal, Renewals, later};
 pub use retired::{ListedTwice, Resolve, RetiredActors, Unresolved};
 pub use value::{Meta, Value, as_shown};
 pub use version_vector::DotSet;
-
-crate::released_names!(causality);

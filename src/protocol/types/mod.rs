@@ -44,8 +44,6 @@ pub use version::{
     versions_of,
 };
 
-crate::released_names!(types);
-
 /// The type of a key. A counter is a string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum DataType {

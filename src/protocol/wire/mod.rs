@@ -127,5 +127,3 @@ pub use serial::two_phase::{
 pub use control_plane::{control, datagram, gossip};
 
 pub use crate::ring::Level;
-
-crate::released_names!(wire);

@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ringdove_core::control::{Notice, Severity};
+use ringdove_control::{Notice, Severity};
 use ringdove_io::security::{FileProblem, HostCertificate, Secrets, is_readable_by_all};
 
 /// A certificate is reported from this many seconds before it expires. ACME clients renew 90-day

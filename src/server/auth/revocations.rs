@@ -5,7 +5,7 @@
 //! or a forced epoch, accepts the tokens that were revoked since then. No node can know their
 //! numbers.
 
-use ringdove_core::control::{Notice, Severity};
+use ringdove_control::{Notice, Severity};
 use ringdove_io::security::number_text;
 use ringdove_protocol::ring::Ring;
 

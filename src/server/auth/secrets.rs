@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use async_channel::{Receiver, Sender};
-use ringdove_core::control::Notice;
+use ringdove_control::Notice;
 use ringdove_io::rt;
 use ringdove_io::security::{NodeSecurity, SecretId, Stream, Token, TokenError};
 use ringdove_protocol::ring::Ring;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ringdove_core::control::{ConfigError, Notice, Severity, unusable};
+use ringdove_control::{ConfigError, Notice, Severity, unusable};
 use ringdove_io::rt;
 
 use crate::server::data::config::NodeConfig;

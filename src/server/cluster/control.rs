@@ -11,8 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_lite::FutureExt;
-use ringdove_core::control::{Ask, CLIENTS_REFUSED, Control, Effect, Event, Outcome};
-use ringdove_core::resp::Topology;
+use ringdove_control::{Ask, CLIENTS_REFUSED, Control, Effect, Event, Outcome};
 use ringdove_core::shard::event::Origin;
 use ringdove_io::rt;
 use ringdove_protocol::ring::{MemberNumber, Roster, View};
@@ -21,6 +20,7 @@ use ringdove_protocol::wire::{
     Answer, ChangePlan, ChangeSet, ClusterAnswer, ClusterRequest, FailureReason, LaneCheck,
     LogStats, PolicyList, Question, Response,
 };
+use ringdove_resp::Topology;
 
 use super::control_disk::ControlDisk;
 use super::control_links::ControlLinks;

@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crossbeam_channel::Sender;
-use ringdove_core::control::{ControlState, Event};
+use ringdove_control::{ControlState, Event};
 use ringdove_core::storage::{free_bytes, key_file_bytes};
 use ringdove_io::rt;
 

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use async_channel::{Receiver, Sender};
 use futures_lite::{AsyncWrite, AsyncWriteExt, FutureExt};
 use rand::RngExt;
-use ringdove_core::control::Dialled;
+use ringdove_control::Dialled;
 use ringdove_io::rt;
 use ringdove_io::security::Stream;
 use ringdove_protocol::timeouts::TimeoutFactor;

@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use futures_lite::FutureExt;
 use rand::RngExt;
-use ringdove_core::control::{Dialled, Notice, Secrecy, Severity};
+use ringdove_control::{Dialled, Notice, Secrecy, Severity};
 use ringdove_io::rt::UdpSocket;
 use ringdove_io::security::{Envelope, NodeSecurity, Opened, Stream};
 use ringdove_protocol::ring::NodeId;

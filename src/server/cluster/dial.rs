@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use futures_lite::FutureExt;
 use rand::RngExt;
-use ringdove_core::control::Route;
+use ringdove_control::Route;
 use ringdove_io::rt;
 use ringdove_io::security::{SecretId, Stream};
 use ringdove_protocol::ring::MemberNumber;

@@ -1,6 +1,6 @@
 //! Tells the operator that this node declines hints.
 
-use ringdove_core::control::{Notice, Severity};
+use ringdove_control::{Notice, Severity};
 use ringdove_core::shard::DeclinedHints;
 
 use crate::server::state::context::NodeContext;

@@ -4,8 +4,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use ringdove_core::control::{Notice, Severity};
-use ringdove_core::resp::Refusal;
+use ringdove_control::{Notice, Severity};
+use ringdove_resp::Refusal;
 
 use crate::server::state::context::NodeContext;
 

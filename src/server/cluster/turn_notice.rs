@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use ringdove_core::control::{Notice, Severity};
+use ringdove_control::{Notice, Severity};
 
 use crate::server::metrics::turns::{LONG_TURN, Work};
 use crate::server::state::context::NodeContext;

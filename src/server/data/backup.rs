@@ -18,7 +18,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rand::RngExt;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
-use ringdove_core::control::ControlState;
+use ringdove_control::ControlState;
 use ringdove_core::storage::{
     BackupError, BackupSummary, BackupWriter, CheckReport, Damage, DetailedCheckReport, MANIFEST,
     Manifest, MetaFiles, Origin, examine, require_empty, restore_with,

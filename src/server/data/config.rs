@@ -4,7 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use ringdove_core::control::ConfigError;
+use ringdove_control::ConfigError;
 use ringdove_core::shard::ShardConfig;
 use ringdove_core::storage::{DirectoryError, Options, StoreError};
 use thiserror::Error;

@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
 use rand::TryRng;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
-use ringdove_core::control::ControlState;
+use ringdove_control::ControlState;
 use ringdove_core::storage::{
     Batch, LogEnd, MANIFEST, Manifest, MetaFiles, NonceChoice, ProcessEnd, RealDisk, RestoreFile,
     RestoreFileError, note_end,

@@ -3,7 +3,7 @@
 //! Invariant: no secret is shown. Not here: file access, and the metadata files of logs
 //! (`storage`).
 
-use ringdove_core::control::ControlState;
+use ringdove_control::ControlState;
 use ringdove_core::storage::MetaFiles;
 
 use super::node_note::{CONTROL, NODE, decode_node};

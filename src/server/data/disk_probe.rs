@@ -6,7 +6,7 @@
 use std::io;
 use std::time::Duration;
 
-use ringdove_core::control::{SLOW_LATENCY_MIN, Watchdog};
+use ringdove_control::{SLOW_LATENCY_MIN, Watchdog};
 use ringdove_protocol::timeouts::TimeoutFactor;
 
 /// The time between two calls of [`DiskProbe::round`].

@@ -20,7 +20,7 @@ use std::{fs, io};
 use rand::RngExt;
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
-use ringdove_core::control::ControlState;
+use ringdove_control::ControlState;
 use ringdove_core::storage::{MANIFEST, Manifest, MetaFiles, RealDisk, RestoreFile};
 use ringdove_protocol::ring::ClusterId;
 use ringdove_protocol::wire::PROTOCOL_MAX;

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use ringdove_core::control::ControlState;
+use ringdove_control::ControlState;
 use ringdove_core::storage::{BackupError, MetaFiles};
 
 use super::node_note::CONTROL;

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use ringdove_core::control::ControlState;
+use ringdove_control::ControlState;
 use ringdove_core::storage::MetaFiles;
 
 /// Whether the node of this directory was never in a cluster with others.

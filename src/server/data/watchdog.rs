@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
-use ringdove_core::control::{Activity, DelayCause, NEGLIGIBLE_DELAY, Watchdog};
+use ringdove_control::{Activity, DelayCause, NEGLIGIBLE_DELAY, Watchdog};
 use ringdove_core::storage::lacks_room;
 use ringdove_protocol::timeouts::TimeoutFactor;
 use ringdove_protocol::wire::gossip::StallCause;

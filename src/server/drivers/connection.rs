@@ -8,10 +8,10 @@ use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 
 use mio::net::TcpStream;
-use ringdove_core::resp::{Chunks, Session, Settings};
 use ringdove_io::security::{DetachedStream, Received, SecretId, Tls, receive, send};
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{self, Content, Frame, WireError};
+use ringdove_resp::{Chunks, Session, Settings};
 use rustix::net::sockopt;
 
 use super::client_room::{CLIENT_KEEP_BYTES, ClientRoom};

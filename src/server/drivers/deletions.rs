@@ -6,13 +6,13 @@
 //! Invariant: the answer names each key on which the request may have had an effect. The client sends
 //! a request of its own for any other key, which gives the reason if that fails too.
 
-use ringdove_core::resp::put_batched_delete;
 use ringdove_core::shard::event::{Origin, ReservedConnection};
 use ringdove_protocol::key::{Key, is_serial_bucket};
 use ringdove_protocol::ring::{BucketPolicy, Token};
 use ringdove_protocol::wire::{
     BatchTerms, BatchedReply, ClusterAnswer, DeleteKeys, DeletedKeys, KeyAccess, Response,
 };
+use ringdove_resp::put_batched_delete;
 
 use super::batches::{Deletion, Sender};
 use super::driver::Driver;

@@ -27,11 +27,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mio::{Events, Poll, Token, Waker};
-use ringdove_core::resp::{self, Switches, Topology};
 use ringdove_core::shard::event::{Effect, Event, Now, ReservedConnection};
 use ringdove_core::shard::{Round, Shard, ShardConfig};
 use ringdove_core::storage::{Batch, ReadJob, Store};
 use ringdove_protocol::wire::Response;
+use ringdove_resp::{Switches, Topology};
 
 use super::batches::Batches;
 use super::connection::{BUFFER_BYTES, Connection};
@@ -108,7 +108,7 @@ pub(in crate::server) struct Driver {
     pub(in crate::server) buffer: Vec<u8>,
     pub(in crate::server) effects: Vec<Effect>,
     /// The buffer for the requests that one step of a Redis session makes.
-    pub(super) redis_requests: Vec<resp::Request>,
+    pub(super) redis_requests: Vec<ringdove_resp::Request>,
     /// The commands of Redis clients that travel in batches.
     pub(super) batches: Batches,
     /// Decides which clients are read, and how far.
@@ -171,7 +171,7 @@ impl Driver {
         shard.share_clock(context.stamps.clone());
         shard.share_copy_budgets(context.memory.copies.clone());
         shard.share_request_memory(context.memory.requests.clone());
-        shard.set_command_runner(Box::new(resp::Runner::new(rand::random())));
+        shard.set_command_runner(Box::new(ringdove_resp::Runner::new(rand::random())));
         journal_file::restore(&context.data, context.number, &mut shard);
         let upkeep =
             UpkeepFile::open(&context.data, context.number, &mut shard, context.clock.now());

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use ringdove_core::resp::Chunks;
 use ringdove_core::shard::Claim;
 use ringdove_protocol::ring::{MemberNumber, Token};
 use ringdove_protocol::wire::{self, Frame, Payload, WireError};
+use ringdove_resp::Chunks;
 
 use crate::server::memory::{Budget, LaneMemory, MemberMemory, Reservation};
 

@@ -12,13 +12,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ringdove_core::resp::{
-    Arguments, Change, ClientRecord, Login, NodeStats, Observer, Parsed, ProtocolError, Request,
-    Session, Settings,
-};
 use ringdove_core::shard::event::Origin;
 use ringdove_io::security::TokenError;
 use ringdove_protocol::wire::{FailureReason, Response, SideEffect};
+use ringdove_resp::{
+    Arguments, Change, ClientRecord, Login, NodeStats, Observer, Parsed, ProtocolError, Request,
+    Session, Settings,
+};
 
 use super::connection::Connection;
 use super::driver::Driver;

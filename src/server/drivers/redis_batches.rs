@@ -6,12 +6,12 @@
 //! Invariant: a command is checked against its client's token before it enters a batch. Not here: which
 //! commands qualify (`resp`), and what a shard does with them (`shard`).
 
-use ringdove_core::resp::Batchable;
 use ringdove_core::shard::event::{BatchOrigin, Event, ReservedConnection};
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::wire::{
     BatchedReply, MetricLabel, ReplyBatch, RequestOutcome, RequiredRole,
 };
+use ringdove_resp::Batchable;
 
 use super::batches::{Batches, OpenBatch, Sender, SentBatch};
 use super::connection::{Connection, Role};

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use ringdove_core::resp::{Broker, ClientRecord, CommandCounts, SlowEntry};
 use ringdove_protocol::wire::{Denial, Publish, RequiredRole, Scope};
+use ringdove_resp::{Broker, ClientRecord, CommandCounts, SlowEntry};
 
 use crate::server::auth::access::Access;
 use crate::server::metrics::activity::DriverActivity;

@@ -13,7 +13,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use ringdove_core::resp::{Arguments, Parsed, Parser, ProtocolError, Request, Session};
+use ringdove_resp::{Arguments, Parsed, Parser, ProtocolError, Request, Session};
 
 use super::client_room::CLIENT_KEEP_BYTES;
 use super::in_flight::{InFlightRequests, Pressure};

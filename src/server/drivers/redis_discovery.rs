@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use ringdove_core::resp::Topology;
+use ringdove_resp::Topology;
 
 use super::connection::Role;
 use super::driver::Driver;

@@ -9,7 +9,7 @@
 //!
 //! Invariant: a header alone reserves nothing. Not here: the queue for room (`memory`).
 
-use ringdove_core::resp::ProtocolError;
+use ringdove_resp::ProtocolError;
 
 use super::client_room::{CLIENT_KEEP_BYTES, UploadBacklog};
 use super::connection::{BUFFER_BYTES, Connection, Role};

@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use hyper::StatusCode;
-use ringdove_core::control::{NodeFacts, Readiness, ShardFacts, readiness};
+use ringdove_control::{NodeFacts, Readiness, ShardFacts, readiness};
 use ringdove_io::rt;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{Answer, ClusterHealth, ClusterRequest, Question, Request, Status};

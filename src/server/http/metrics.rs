@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_lite::future::zip;
-use ringdove_core::control::Severity;
+use ringdove_control::Severity;
 use ringdove_core::storage::{free_bytes, key_file_bytes};
 use ringdove_io::rt;
 use ringdove_protocol::wire::gossip::DiskState;

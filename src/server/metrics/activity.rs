@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ringdove_core::resp::{ClientRecord, CommandCounts};
+use ringdove_resp::{ClientRecord, CommandCounts};
 
 use super::hot_keys::HotKeys;
 use super::slow_log::SlowLog;

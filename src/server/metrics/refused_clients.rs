@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ringdove_core::control::{CLIENTS_REFUSED, Notice, Severity};
+use ringdove_control::{CLIENTS_REFUSED, Notice, Severity};
 
 use super::descriptors::{CLIENTS_MAX, ConnectionLimits};
 

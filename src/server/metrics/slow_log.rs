@@ -10,9 +10,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringdove_core::resp::SlowEntry;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{ClientFront, MetricLabel, SLOW_MICROS, SlowRequest, TOP_MAX};
+use ringdove_resp::SlowEntry;
 
 const KEPT: Duration = Duration::from_secs(15 * 60);
 

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use futures_lite::FutureExt;
-use ringdove_core::control::unusable;
+use ringdove_control::unusable;
 use ringdove_io::rt;
 use ringdove_protocol::ring::NodeId;
 use ringdove_protocol::wire::datagram::Hello;

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 
 use futures_lite::FutureExt;
 use rand::RngExt;
-use ringdove_core::control::{Control, ControlConfig};
+use ringdove_control::{Control, ControlConfig};
 use ringdove_io::rt;
 use ringdove_protocol::ring::NodeId;
 use ringdove_protocol::wire::HintStats;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
-use ringdove_core::control::{ControlConfig, ControlState, Predecessor, RollCall};
+use ringdove_control::{ControlConfig, ControlState, Predecessor, RollCall};
 use ringdove_io::rt;
 
 use crate::server::auth::secrets::NodeSecrets;

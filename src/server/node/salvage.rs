@@ -11,7 +11,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ringdove_core::control::{ControlState, Notice, OtherReplicas, Severity};
+use ringdove_control::{ControlState, Notice, OtherReplicas, Severity};
 use ringdove_core::storage::{
     Batch, Options, RealDisk, SalvageReport, StoreError, lacks_room, salvage,
 };

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use rand::rand_core::UnwrapErr;
 use rand::rngs::SysRng;
-use ringdove_core::control::{ControlState, Predecessor, RollCall};
+use ringdove_control::{ControlState, Predecessor, RollCall};
 use ringdove_core::storage::{
     DirectoryError, IndexOptions, LogEnd, Options, RealDisk, RestoreFile, Store, StoreError,
 };

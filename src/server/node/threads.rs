@@ -61,7 +61,7 @@ pub(super) fn spawn_drivers(
     failing: &async_channel::Sender<String>,
 ) -> Result<Vec<JoinHandle<()>>, StartError> {
     #[cfg(feature = "lua")]
-    let scripts = Some(Arc::new(ringdove_core::resp::Scripts::new(crate::lua::Lua51)));
+    let scripts = Some(Arc::new(ringdove_resp::Scripts::new(crate::lua::Lua51)));
     #[cfg(not(feature = "lua"))]
     let scripts = None;
     let stamps = ringdove_core::shard::HybridClock::default();

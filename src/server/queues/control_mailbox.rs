@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ringdove_core::control::DelayCause;
+use ringdove_control::DelayCause;
 use ringdove_core::shard::event::Origin;
 use ringdove_io::security::Stream;
 use ringdove_protocol::causality::Actor;

@@ -22,7 +22,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, Sender};
-use ringdove_core::resp::Topology;
 use ringdove_core::shard::event::{BatchOrigin, FeedPart, Gathered, Origin};
 use ringdove_core::storage::{Batch, ReadTicket, SegmentJobResult};
 use ringdove_io::security::{DetachedStream, Stream};
@@ -32,6 +31,7 @@ use ringdove_protocol::wire::{
     ActivityQuery, CommandBatch, Frame, HintStats, KeyCacheInfo, LogStats, Publish, ReplyBatch,
     Request, Response,
 };
+use ringdove_resp::Topology;
 
 use super::subscribers::Subscribers;
 use crate::server::auth::access::Access;

@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
-use ringdove_core::resp::{ChannelIndex, SubscriptionChanges};
 use ringdove_protocol::ring::Policies;
 use ringdove_protocol::wire::{Publish, RequiredRole, Scope, WantedSubscriptions};
+use ringdove_resp::{ChannelIndex, SubscriptionChanges};
 
 use crate::server::auth::access::Access;
 
@@ -164,8 +164,8 @@ pub(in crate::server) fn queued_size(publish: &Publish) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use ringdove_core::resp::{Chunks, Session, Settings};
     use ringdove_io::security::{Grant, Role, SecretId};
+    use ringdove_resp::{Chunks, Session, Settings};
 
     use super::*;
 

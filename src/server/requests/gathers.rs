@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ringdove_core::control::Severity;
+use ringdove_control::Severity;
 use ringdove_core::shard::event::{Gathered, Origin};
 use ringdove_core::shard::{merge_pages, merge_sorted_pages};
-use ringdove_core::units::until_caught_up;
 use ringdove_protocol::ring::{MemberNumber, Ring};
+use ringdove_protocol::units::until_caught_up;
 use ringdove_protocol::wire::{
     Answer, ClusterAnswer, FailureReason, Finding, HintStats, LogStats, Question, RecoveryState,
     Response, SiblingInfo, SiblingList, Status, TypedKeyPage, legacy,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use ringdove_core::control::{CLOCK_TOLERANCE_MS, Control, MachineBoot};
+use ringdove_control::{CLOCK_TOLERANCE_MS, Control, MachineBoot};
 use ringdove_core::shard::event::Now;
 use ringdove_core::storage::boot_id;
 use ringdove_io::rt;

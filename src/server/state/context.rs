@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use ringdove_core::control::Standing;
+use ringdove_control::Standing;
 use ringdove_io::rt;
 use ringdove_protocol::ring::{NodeId, Ring, View};
 use ringdove_protocol::timeouts::TimeoutFactor;

@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
-use ringdove_core::resp::Scripts;
 use ringdove_core::storage::RestoreFile;
 use ringdove_protocol::timeouts::TimeoutFactor;
+use ringdove_resp::Scripts;
 
 use super::clock::Clock;
 use crate::server::auth::secrets::NodeSecrets;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ringdove_core::control::{Ask, Event};
+use ringdove_control::{Ask, Event};
 use ringdove_protocol::causality::Actor;
 use ringdove_protocol::ring::Ring;
 use ringdove_protocol::ring::steps::Verdict;

@@ -1,6 +1,6 @@
 //! What a change breaks: `plan` warns of it before, and `doctor` reports it once it holds.
 
-use ringdove_core::control::Ask;
+use ringdove_control::Ask;
 use ringdove_protocol::ring::steps::SettingChange;
 use ringdove_protocol::ring::{BucketPolicy, Level, SLOTS};
 use ringdove_protocol::wire::gossip::DiskSpace;

@@ -1,7 +1,7 @@
 //! Answers to requests for ring changes while the leader dies, or nothing can be decided.
 
 use rand::RngExt;
-use ringdove_core::control::{Ask, Event, Outcome};
+use ringdove_control::{Ask, Event, Outcome};
 use ringdove_protocol::ring::Epoch;
 use ringdove_protocol::ring::steps::SettingChange;
 use ringdove_protocol::testing::histories::seeds_below;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rand::RngExt;
-use ringdove_core::control::{Ask, Event, Outcome};
+use ringdove_control::{Ask, Event, Outcome};
 use ringdove_protocol::ring::steps::{Report, Stage};
 use ringdove_protocol::ring::{Epoch, Feature, MemberNumber, Partition, Ring};
 use ringdove_protocol::wire::{ChangeOutcome, Finding, ProposedChange};

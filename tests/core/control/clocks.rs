@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use ringdove_core::control::Event;
+use ringdove_control::Event;
 
 use super::net::{Net, finding, seconds};
 use crate::machines::WALL_START_MS;

@@ -1,6 +1,6 @@
 //! Changes of the replication factor and of zones: their plans, progress, problems and recovery.
 
-use ringdove_core::control::{Ask, Event, Outcome};
+use ringdove_control::{Ask, Event, Outcome};
 use ringdove_protocol::ring::steps::Stage;
 use ringdove_protocol::ring::{Copies, Partition, Ring, SLOTS};
 use ringdove_protocol::wire::{

@@ -12,7 +12,7 @@ use data_encoding::HEXLOWER;
 use proptest::prelude::*;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove_core::control::{Control, ControlConfig, ControlState, Effect, Event, Ignored, Moved};
+use ringdove_control::{Control, ControlConfig, ControlState, Effect, Event, Ignored, Moved};
 use ringdove_protocol::causality::Secret;
 use ringdove_protocol::ring::{ClusterId, Epoch, MemberNumber, NodeId};
 use ringdove_protocol::wire::datagram::{

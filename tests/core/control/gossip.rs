@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::prelude::*;
 use rand::RngExt;
-use ringdove_core::control::Event;
+use ringdove_control::Event;
 use ringdove_protocol::ring::{Epoch, MemberNumber};
 use ringdove_protocol::testing::histories;
 use ringdove_protocol::testing::histories::seeds_below;

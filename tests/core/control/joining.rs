@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use rand::RngExt;
-use ringdove_core::control::Event;
-use ringdove_core::control::register::{highest, successor};
+use ringdove_control::Event;
+use ringdove_control::register::{highest, successor};
 use ringdove_protocol::ring::{Epoch, Member, Ring};
 use ringdove_protocol::testing::histories;
 use ringdove_protocol::wire::control::ControlMessage;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rand::RngExt;
-use ringdove_core::control::{Effect, Event, Ignored};
+use ringdove_control::{Effect, Event, Ignored};
 use ringdove_protocol::ring::{Change, MemberNumber, NodeId};
 use ringdove_protocol::testing::histories;
 use ringdove_protocol::testing::histories::seeds_below;

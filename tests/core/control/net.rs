@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
-use ringdove_core::control::{Control, ControlState, Event};
+use ringdove_control::{Control, ControlState, Event};
 use ringdove_protocol::causality::Secret;
 use ringdove_protocol::ring::{
     ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Ring, Settings, Slot, View, found,

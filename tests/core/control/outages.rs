@@ -1,6 +1,6 @@
 //! Ring changes while members are down: steps that can go on do, and the others are reported.
 
-use ringdove_core::control::Event;
+use ringdove_control::Event;
 use ringdove_protocol::ring::steps::{Report, Stage};
 use ringdove_protocol::ring::{MemberNumber, Partition, Ring};
 use ringdove_protocol::wire::ProposedChange;

@@ -2,7 +2,7 @@
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove_core::control::Event;
+use ringdove_control::Event;
 use ringdove_protocol::testing::histories::some_of;
 use ringdove_protocol::wire::control::ControlMessage;
 

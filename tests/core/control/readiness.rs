@@ -2,7 +2,7 @@
 //! the commands that `doctor` prints.
 
 use rand::RngExt;
-use ringdove_core::control::{Ask, Event, NodeFacts, ShardFacts, readiness};
+use ringdove_control::{Ask, Event, NodeFacts, ShardFacts, readiness};
 use ringdove_protocol::ring::preview::shares_zone;
 use ringdove_protocol::ring::{MemberNumber, Ring};
 use ringdove_protocol::testing::histories::some_of;

@@ -1,6 +1,6 @@
 //! Machines that come back empty: whom they replace, what they inherit, and when they are ready.
 
-use ringdove_core::control::Ask;
+use ringdove_control::Ask;
 use ringdove_protocol::ring::{Member, NodeId};
 use ringdove_protocol::wire::ProposedChange;
 

@@ -1,6 +1,6 @@
 //! What members find out about each other beside liveness: clocks, notices and addresses.
 
-use ringdove_core::control::{Event, Notice, Secrecy, Severity};
+use ringdove_control::{Event, Notice, Secrecy, Severity};
 
 use super::net::{Net, addr, finding, seconds};
 

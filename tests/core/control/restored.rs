@@ -1,9 +1,9 @@
 //! Nodes that were restored from backups: while no quorum of the others was left, or beside their
 //! predecessors.
 
-use ringdove_core::control::{Ask, ControlState, Predecessor};
+use ringdove_control::{Ask, ControlState, Predecessor};
 use ringdove_protocol::ring::steps::Stage;
-use ringdove_protocol::wire::Proposed;
+use ringdove_protocol::wire::ProposedChange;
 
 use super::changes::{ask, change, go_on_until, rests, some_report};
 use super::net::{Net, addr, finding, seconds};
@@ -354,7 +354,7 @@ fn old_copies_that_wait_for_a_restored_members_predecessor_advise_to_replace_it(
         }
         // The advised command ends the wait.
         let (member, with) = (old.to_string(), Some(new.to_string()));
-        change(&mut net, 1, &[Proposed::Replace { member, zone: None, with, lost: true }])
+        change(&mut net, 1, &[ProposedChange::Replace { member, zone: None, with, lost: true }])
             .expect("decided");
         go_on_until(&mut net, 1, rests);
         assert_eq!(finding(&net, 1, "old-copies"), None);

@@ -1,7 +1,7 @@
 //! Nodes that gave up their IDs because their logs were salvaged. They run on the members' own
 //! directories.
 
-use ringdove_core::control::Ask;
+use ringdove_control::Ask;
 
 use super::changes::{ask, change, go_on_until, leave, ring, settle};
 use super::net::{Net, finding, seconds};

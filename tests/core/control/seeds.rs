@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use ringdove_core::control::{Control, Dialled, Event};
+use ringdove_control::{Control, Dialled, Event};
 use ringdove_protocol::wire::datagram::Datagram;
 
 use super::changes::settle;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringdove_core::control::{DelayCause, Event};
+use ringdove_control::{DelayCause, Event};
 use ringdove_protocol::testing::histories::seeds_below;
 
 use super::net::{Net, finding, seconds};

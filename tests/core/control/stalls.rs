@@ -1,6 +1,6 @@
 //! Members that answer heartbeats but cannot do their work are reported, and avoided if they can be.
 
-use ringdove_core::control::Event;
+use ringdove_control::Event;
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::testing::histories::seeds_below;
 use ringdove_protocol::wire::gossip::StallCause;

@@ -1,6 +1,6 @@
 //! The switch to a newer protocol, in clusters whose nodes run different releases.
 
-use ringdove_core::control::{ControlState, Ignored};
+use ringdove_control::{ControlState, Ignored};
 use ringdove_protocol::ring::{Epoch, Feature};
 use ringdove_protocol::testing::histories;
 use ringdove_protocol::wire::PROTOCOL_MAX;

@@ -1,6 +1,6 @@
 //! Members that cannot vote, or must not. The others continue without them, and operators are told.
 
-use ringdove_core::control::{Ask, Event, Outcome};
+use ringdove_control::{Ask, Event, Outcome};
 use ringdove_protocol::ring::{Epoch, Member};
 use ringdove_protocol::wire::ProposedChange;
 

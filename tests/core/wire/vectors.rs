@@ -12,7 +12,7 @@ use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{
     Answer, Count, Counted, Explanation, Frame, HEADER_BYTES, HintInfo, Kind, Message,
     PROTOCOL_TTL_FIELD, PeerMessage, ReplicaInfo, Request, Store, Ttl, ValueInfo, Write,
-    encode_for, with_ttl,
+    encode_for, legacy::with_ttl,
 };
 
 use super::samples::{

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::{Bytes, BytesMut};
-use ringdove_core::resp::{Chunks, Session, Settings};
 use ringdove_protocol::ring::{Epoch, Feature, MemberNumber, Ring, Token};
 use ringdove_protocol::testing::rings::{member, ring_of};
 use ringdove_protocol::wire::{self, Frame, Greeting, Header, Hello, Kind, Purpose, Request};
+use ringdove_resp::{Chunks, Session, Settings};
 
 use crate::TIMEOUT;
 

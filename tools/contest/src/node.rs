@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
-use ringdove_core::control::{Control, ControlConfig, ControlState, Effect, Event};
+use ringdove_control::{Control, ControlConfig, ControlState, Effect, Event};
 use ringdove_protocol::causality::Secret;
 use ringdove_protocol::ring::{
     ClusterId, Epoch, Member, MemberNumber, NodeId, Partition, Ring, Settings, Slot, found,

@@ -1,6 +1,6 @@
 //! Messages of control machines, and their saved state. Checksums in the input do not matter.
 
-use ringdove_core::control::ControlState;
+use ringdove_control::ControlState;
 use ringdove_protocol::wire::control::ControlMessage;
 use ringdove_protocol::wire::{Header, Kind};
 

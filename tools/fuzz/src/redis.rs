@@ -2,7 +2,7 @@
 //! the rest arrives.
 
 use bytes::Bytes;
-use ringdove_core::resp::{Batchable, Parsed, Parser, ProtocolError};
+use ringdove_resp::{Batchable, Parsed, Parser, ProtocolError};
 
 use crate::memory;
 

@@ -1,6 +1,6 @@
 //! What an import reads of a Redis server: its URL, and its replies.
 
-use ringdove_core::resp::{RedisAddress, SourceReply};
+use ringdove_resp::{RedisAddress, SourceReply};
 
 pub(crate) fn check(input: &[u8]) {
     let mut rest = input;

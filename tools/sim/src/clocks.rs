@@ -20,7 +20,7 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
-use ringdove_core::control::{CLOCK_TOLERANCE_MS, SavedTime};
+use ringdove_control::{CLOCK_TOLERANCE_MS, SavedTime};
 use ringdove_protocol::rules::Rule;
 
 use crate::machines::{Machines, Observer};

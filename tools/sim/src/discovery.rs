@@ -27,7 +27,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
-use ringdove_core::control::ControlState;
+use ringdove_control::ControlState;
 use ringdove_protocol::ring::{ClusterId, View};
 use ringdove_protocol::rules::Rule;
 

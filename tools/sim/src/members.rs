@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use ringdove_core::control::{Ask, Control, Event};
+use ringdove_control::{Ask, Control, Event};
 use ringdove_protocol::ring::{ClusterId, Epoch, View};
 use ringdove_protocol::wire::ProposedChange;
 

@@ -17,7 +17,6 @@ use std::path::Path;
 
 use async_channel::{Receiver, Sender};
 use ringdove_client::RequestError;
-use ringdove_core::resp::RedisAddress;
 use ringdove_core::storage::{
     Batch, MetaFiles, Options, ReadOnlyDisk, ReadResult, RealDisk, Store, StoreError, TypedValue,
     typed_values,
@@ -27,6 +26,7 @@ use ringdove_protocol::causality::{Value, as_shown};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::StoredLease;
 use ringdove_protocol::wire::{Basis, Consistency, Request};
+use ringdove_resp::RedisAddress;
 use serde::Serialize;
 
 use self::backup::{import_backup, import_member};

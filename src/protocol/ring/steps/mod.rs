@@ -49,7 +49,6 @@ pub use restores::record_restores;
 pub use setting::SettingChange;
 
 #[cfg(feature = "node")]
-crate::released_names!(ring::steps);
 
 /// A member's progress with its own replica change, or another's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -39,8 +39,6 @@ use crate::wire::framing::codec::unpack;
 use crate::wire::framing::frame::{Header, seal};
 use crate::wire::{ChangeOutcome, Kind, ProposedChange, WireError};
 
-crate::released_names!(wire::control);
-
 /// A Paxos ballot: it names one attempt to decide, and the higher ballot wins. No two attempts, of
 /// any node or process, share one (Lamport 1998, "The Part-Time Parliament", section 2.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

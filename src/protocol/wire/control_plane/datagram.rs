@@ -37,8 +37,6 @@ use crate::pack::{pack, unpack};
 use crate::ring::{ClusterId, Epoch, NodeId, is_name};
 use crate::wire::{Header, Kind, PROTOCOL_MAX, WireError, seal};
 
-crate::released_names!(wire::datagram);
-
 const MAGIC: &[u8; 4] = b"RDOV";
 const VERSION: u8 = 2;
 

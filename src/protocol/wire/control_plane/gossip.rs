@@ -27,8 +27,6 @@ use crate::fields::Malformed;
 use crate::pack::is_zero;
 use crate::ring::{ClusterId, Epoch, MemberNumber, NodeId};
 
-crate::released_names!(wire::gossip);
-
 /// The maximum number of accusers sent with a suspicion: the first, and the confirmations that
 /// still shorten its timeout.
 pub const MAX_ACCUSERS: usize = 4;

@@ -18,7 +18,7 @@ pub use failure::{
 pub(super) use peers::peer_message_for;
 pub use renewal::renewal_put;
 pub use status::{not_final_sentence, progress, split_health_label};
-pub use ttl::{fold_ttl, unfold_ttl};
+pub use ttl::{check_writer, fold_ttl, ttl_of, unfold_ttl, with_ttl, writer_of};
 
 use super::{Action, FLAG_BY_POLICY, FLAG_NO_DEFAULT_TTL, Request};
 use crate::ring::Feature;

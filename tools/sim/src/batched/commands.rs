@@ -2,12 +2,12 @@
 //!
 //! Not here: which commands are batched. `resp` decides that.
 
-use ringdove_core::resp::write_command;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::{Content, DataType};
 use ringdove_protocol::wire::{
     Action, Basis, Command, Commands, Expiry, Increment, Level, Options, Request, Write,
 };
+use ringdove_resp::write_command;
 
 /// A request as a Redis client would make it.
 pub(super) enum RedisCommand<'a> {

@@ -2,12 +2,12 @@
 //!
 //! Each command has a connection of its own, whose name tells the checkers who has written a value.
 
-use ringdove_core::resp::{Batchable, Chunks, Session, Settings, SourceReply, put_batched_delete};
 use ringdove_protocol::ring::View;
 use ringdove_protocol::wire::{
     BatchTerms, BatchedCommand, BatchedReply, CommandBatchBuilder, Frame, KeyAccess, Request,
     Response, encode,
 };
+use ringdove_resp::{Batchable, Chunks, Session, Settings, SourceReply, put_batched_delete};
 
 use super::commands::{RedisCommand, commands_of};
 use super::{replies, split};

@@ -2,12 +2,12 @@
 //! know from requests.
 
 use bytes::Bytes;
-use ringdove_core::resp::SourceReply;
 use ringdove_protocol::causality::{Actor, Dot, Value};
 use ringdove_protocol::types::{Content, DataType, Score};
 use ringdove_protocol::wire::{
     Command, CommandError, CommandResult, Frame, GetReply, Member, Request, Response, Results,
 };
+use ringdove_resp::SourceReply;
 
 use super::commands::commands_of;
 use crate::calls::is_call;

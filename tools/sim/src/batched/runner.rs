@@ -4,7 +4,6 @@
 //! replies. Only the operation ID of a `SET` is replaced, because the checkers know a write by it.
 
 use bytes::Bytes;
-use ringdove_core::resp::Runner;
 use ringdove_protocol::causality::{Dot, Value};
 use ringdove_protocol::fields::Reader;
 use ringdove_protocol::key::Key;
@@ -15,6 +14,7 @@ use ringdove_protocol::wire::{
     GetReply, Level, Outcome, PlainKey, PutReply, Request, Response, Results, Source, Write,
     encode,
 };
+use ringdove_resp::Runner;
 
 use super::commands::commands_of;
 use super::split;

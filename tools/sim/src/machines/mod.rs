@@ -1,4 +1,4 @@
-//! Runs control state machines (`ringdove_core::control`) on a simulated network, each with a slow disk.
+//! Runs control state machines (`ringdove_control`) on a simulated network, each with a slow disk.
 //!
 //! Datagrams are lost, duplicated and delayed. Links are cut in one direction, or the network
 //! splits. Processes are paused, and killed while they write. The caller decides which faults
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
-use ringdove_core::control::{
+use ringdove_control::{
     CLOCK_TOLERANCE_MS, Control, ControlConfig, ControlState, Effect, Event, MachineBoot, Outcome,
     Route,
 };

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ringdove_core::control::Control;
+use ringdove_control::Control;
 use ringdove_protocol::ring::NodeId;
 use ringdove_protocol::wire::control::ControlMessage;
 use ringdove_protocol::wire::datagram::MAX_DATAGRAM;

@@ -16,7 +16,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringdove_core::control::{ControlState, Proposal};
+use ringdove_control::{ControlState, Proposal};
 use ringdove_protocol::ring::{ClusterId, Epoch, NodeId, Ring, View};
 use ringdove_protocol::wire::control::ControlMessage;
 

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
-use ringdove_core::control::ControlState;
-use ringdove_core::control::register::{NotProposed, Output, Register, highest, successor};
+use ringdove_control::ControlState;
+use ringdove_control::register::{NotProposed, Output, Register, highest, successor};
 use ringdove_protocol::ring::{ClusterId, Member, MemberNumber, NodeId, Ring};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::control::ControlMessage;

@@ -3,7 +3,7 @@
 //! Six machines found a cluster and change several of its members at a time. Messages are lost,
 //! duplicated and reordered. Processes stop and return, with or without their last writes. Machines
 //! are wiped or restored from backups, and know it. Removed machines are discarded as soon as they
-//! say that they may go. The Paxos registers are the real ones ([`ringdove_core::control::register`]),
+//! say that they may go. The Paxos registers are the real ones ([`ringdove_control::register`]),
 //! while the founding is a minimal model. Every fourth history tests the real founding instead
 //! (`founding`), and every eighth a cluster of which many disks are restored at once (`restored`).
 //! In another eighth, new members replace others, which have no vote although they may still run.

@@ -21,7 +21,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringdove_core::control::{Ask, Control, ControlState, Event};
+use ringdove_control::{Ask, Control, ControlState, Event};
 use ringdove_protocol::ring::{Epoch, NodeId, Ring, View};
 
 use super::Seen;

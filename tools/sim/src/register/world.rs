@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringdove_core::control::register::Output;
+use ringdove_control::register::Output;
 use ringdove_protocol::ring::{ClusterId, Epoch, Member, NodeId, Ring};
 use ringdove_protocol::wire::control::{Ballot, ControlMessage, RingId};
 

@@ -11,7 +11,7 @@
 //! list only grows.
 //!
 //! Not here: how nodes learn of a ring (`rings`), how a shard uses the list (`ringdove_core::shard`),
-//! and the real leader (`ringdove_core::control`).
+//! and the real leader (`ringdove_control`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringdove_core::control::{Activity, Control, Event, Watchdog};
+use ringdove_control::{Activity, Control, Event, Watchdog};
 use ringdove_protocol::ring::{Ring, View};
 use ringdove_protocol::wire::LaneCheck;
 

@@ -331,7 +331,7 @@ impl World {
             .line(self.cluster.now, || format!("n{} → n{} {}", from + 1, to + 1, brief(&frame)));
         match LaneCheck::answered_by(&frame) {
             Some(serial) => {
-                self.tell_control(to, ringdove_core::control::Event::LaneChecked(sender, serial))
+                self.tell_control(to, ringdove_control::Event::LaneChecked(sender, serial))
             }
             None => self.step(to, usize::from(shard), Event::Peer(sender, frame)),
         }

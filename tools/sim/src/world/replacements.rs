@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringdove_core::control::register::{Kept, Register};
-use ringdove_core::control::{NodeFacts, ShardFacts, Standing, readiness};
+use ringdove_control::register::{Kept, Register};
+use ringdove_control::{NodeFacts, ShardFacts, Standing, readiness};
 use ringdove_protocol::ring::planner::plan;
 use ringdove_protocol::ring::preview::shares_zone;
 use ringdove_protocol::ring::steps::{RingChange, apply_changes};

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringdove_core::control::register::quorum;
+use ringdove_control::register::quorum;
 use ringdove_protocol::ring::steps::{Report, record_restores, replica_sets_follow};
 use ringdove_protocol::ring::{Epoch, Member, Partition, Ring, Slot};
 

@@ -12,7 +12,7 @@
 
 use std::time::Duration;
 
-use ringdove_core::control::{DelayCause, Event};
+use ringdove_control::{DelayCause, Event};
 use ringdove_protocol::ring::MemberNumber;
 
 use crate::calls::Call;

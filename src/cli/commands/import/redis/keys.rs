@@ -11,10 +11,10 @@ use std::io;
 
 use async_channel::{Receiver, Sender};
 use bytes::Bytes;
-use ringdove_core::resp::SourceReply;
 use ringdove_protocol::key::{Key, VALUE_BYTES_MAX, is_serial_bucket};
 use ringdove_protocol::types::{Content, DataType, MEMBER_BYTES_MAX, Score};
 use ringdove_protocol::wire::Member;
+use ringdove_resp::SourceReply;
 
 use super::paging::{ASKED_BYTES_MAX, PageMeasurer, Paging};
 use super::server::{Server, Words};

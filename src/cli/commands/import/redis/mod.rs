@@ -21,11 +21,11 @@ use std::time::Instant;
 use async_channel::{Receiver, Sender};
 use indicatif::{ProgressBar, ProgressStyle};
 use ringdove_client::RequestError;
-use ringdove_core::resp::RedisAddress;
 use ringdove_io::rt;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::RedisSettings;
 use ringdove_protocol::wire::KeyBounds;
+use ringdove_resp::RedisAddress;
 
 use self::keys::Found;
 use self::report::{KeyOutcome, Mode, Report};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringdove_core::resp::{Support, support};
+use ringdove_resp::{Support, support};
 use serde::Serialize;
 
 use super::target::Outcome;

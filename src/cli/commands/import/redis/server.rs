@@ -10,10 +10,10 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringdove_core::resp::{RedisAddress, SourceReply, write_command};
 use ringdove_io::dial::{DialDeadline, DialStep};
 use ringdove_io::rt;
 use ringdove_io::security::{BlockingStream, connect_to_foreign_server};
+use ringdove_resp::{RedisAddress, SourceReply, write_command};
 
 /// How long connecting may take without `--timeout`.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

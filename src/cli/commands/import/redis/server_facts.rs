@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use ringdove_core::resp::{RedisAddress, SourceReply};
+use ringdove_resp::{RedisAddress, SourceReply};
 
 use super::server::{Location, Server, info_fields};
 

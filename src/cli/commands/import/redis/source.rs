@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-use ringdove_core::resp::{RedisAddress, SourceReply};
 use ringdove_protocol::ring::RedisSettings;
+use ringdove_resp::{RedisAddress, SourceReply};
 
 use super::keys::{Found, KeyReader};
 use super::paging::PageMeasurer;

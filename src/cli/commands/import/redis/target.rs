@@ -8,13 +8,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ringdove_client::{RequestError, Terms};
-use ringdove_core::resp::stored_bytes;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{
     Command, CommandResult, Conditions, Consistency, Description, End, Expiry, FailureReason,
     ListCommand, Member,
 };
+use ringdove_resp::stored_bytes;
 
 use super::keys::{Header, Kind, Page, SourceKey};
 use crate::cli::args::expiry::{self, is_same_deadline};

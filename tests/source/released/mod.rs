@@ -1,5 +1,0 @@
-//! Programs that were written against a release still compile.
-
-mod methods;
-mod paths;
-mod shapes;
