@@ -7,7 +7,7 @@
 
 use std::error::Error;
 
-use ringdove::client::{Client, ClientOptions, RequestError, Versioned};
+use ringdove::client::{Client, ClientOptions, Versioned};
 use ringdove::rt;
 use ringdove::server::{Node, NodeConfig};
 
@@ -20,12 +20,7 @@ fn balance(account: &Versioned) -> Result<u64, Failure> {
 }
 
 /// Moves an amount, unless the payer lacks it. Returns whether it did.
-async fn transfer(
-    client: &Client<RequestError>,
-    from: &str,
-    to: &str,
-    amount: u64,
-) -> Result<bool, Failure> {
+async fn transfer(client: &Client, from: &str, to: &str, amount: u64) -> Result<bool, Failure> {
     loop {
         let read = client.transaction(BANK).get(from).get(to).await?;
         let [payer, payee] = read.results() else {

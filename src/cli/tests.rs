@@ -13,9 +13,9 @@ use ringdove_core::storage::{BackupSummary, CheckReport, Damage, Manifest, Origi
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::Copies;
 use ringdove_protocol::wire::{
-    ChangeOutcome, Finding, HintStats, LogStats, MemberInfo, PartitionInfo, PlacementInfo,
-    PlanInfo, PlannedLink, PlannedMember, ProposedChange, RingInfo, RingMember, SiblingInfo,
-    SiblingList, Source, Status,
+    ChangeOutcome, ChangePlan, Finding, HintStats, LogStats, MemberInfo, PartitionInfo,
+    PlacementInfo, PlanInfo, PlannedLink, PlannedMember, ProposedChange, RingInfo, RingMember,
+    SiblingInfo, SiblingList, Source, Status,
 };
 
 use crate::render::paint::Paint;
@@ -96,10 +96,22 @@ fn plan_of(edit: impl Fn(&mut PlanInfo)) -> PlanInfo {
     plan
 }
 
+fn with_same_copies(info: PlanInfo) -> ChangePlan {
+    let copies = ringdove_protocol::ring::Copies::Total(info.copies);
+    let (copies_before, warnings) = (copies.clone(), Vec::new());
+    ringdove_protocol::wire::literal::ChangePlan {
+        info,
+        copies_before,
+        copies_after: copies,
+        warnings,
+    }
+    .build()
+}
+
 #[test]
 fn golden_plan() {
     let text = |plan: &PlanInfo, volume| {
-        plan_text(&plan.clone().into(), ID, volume, APPLY, WIDTH, Paint::Plain)
+        plan_text(&with_same_copies(plan.clone()), ID, volume, APPLY, WIDTH, Paint::Plain)
     };
     let unknown = Volume { bytes: None, per_second: 50_000_000 };
     golden("plan-join.txt", &text(&plan_of(|_| ()), unknown));
@@ -109,7 +121,7 @@ fn golden_plan() {
         (plan.rows_at_risk, plan.zones_shared, plan.under_way) = (48, 1, 2);
     });
     golden("plan-risks.txt", &text(&risky, known));
-    golden("plan.json", &plan_json(&risky.into(), ID, known));
+    golden("plan.json", &plan_json(&with_same_copies(risky), ID, known));
     // With two copies, or two members, a quorum needs every member, even if all are up.
     let small = plan_of(|plan| {
         plan.rows_at_risk = 48;

@@ -4,9 +4,7 @@ use bytes::Bytes;
 
 use super::invalid::InvalidRequest;
 use ringdove_protocol::key::VALUE_BYTES_MAX;
-use ringdove_protocol::wire::{
-    Action, BadWriter, Level, Operation, Request, Requirement, Welcome, Write,
-};
+use ringdove_protocol::wire::{Action, BadWriter, Level, Operation, Request, Write};
 
 /// Refuses a request that no node would accept.
 pub(super) fn check_request(request: &Request) -> Result<(), InvalidRequest> {
@@ -35,17 +33,6 @@ fn check_write(write: &Write) -> Result<(), InvalidRequest> {
     match write.put.value.as_ref().map(Bytes::len) {
         Some(bytes) if bytes > VALUE_BYTES_MAX => Err(InvalidRequest::ValueTooLarge { bytes }),
         _ => Ok(()),
-    }
-}
-
-/// Refuses a request that this node is too old for. The node would close the connection, or get the
-/// request wrong.
-pub(super) fn check_protocol(request: &Request, node: &Welcome) -> Result<(), InvalidRequest> {
-    match request.requirement() {
-        Some(Requirement { protocol, ability, .. }) if node.protocol < protocol => {
-            Err(InvalidRequest::NodeTooOld { node: node.name.clone(), ability })
-        }
-        Some(_) | None => Ok(()),
     }
 }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::request::Boxed;
 use super::serial::{Serial, refuse_option, unfit_option, unfitting};
-use super::{ClientError, InvalidRequest, PutRequest, RequestError};
+use super::{InvalidRequest, PutRequest, RequestError};
 use ringdove_protocol::causality::Dot;
 use ringdove_protocol::wire::{Basis, Command, CommandResult, Condition, Expiry, Version};
 
@@ -60,7 +60,7 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
 ///
 /// ```no_run
 /// # use ringdove_client::{Client, Key, RequestError};
-/// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
+/// # async fn example(client: Client, key: Key) -> Result<(), RequestError> {
 /// // Compare and swap: append to the value, without losing a concurrent change.
 /// loop {
 ///     let read = client.get(&key).serial().await?;
@@ -75,7 +75,7 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
-pub struct ConditionalRequest<'a, E = ClientError> {
+pub struct ConditionalRequest<'a, E = RequestError> {
     write: PutRequest<'a, E>,
     condition: Condition,
 }

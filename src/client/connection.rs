@@ -211,9 +211,8 @@ impl State {
         if was_full { std::mem::take(&mut self.blocked_senders) } else { Vec::new() }
     }
 
-    fn send_heartbeat(&mut self, protocol: u16, now: Instant) {
-        wire::encode_for(protocol, &Frame::heartbeat(), &mut self.outbox)
-            .expect("a heartbeat fits into a frame");
+    fn send_heartbeat(&mut self, now: Instant) {
+        wire::encode(&Frame::heartbeat(), &mut self.outbox).expect("a heartbeat fits into a frame");
         // They keep the estimate of a node current that gets no requests because it is slow.
         self.latency.on_sent(HEARTBEAT_ID, self.waiting.len(), now);
     }
@@ -284,7 +283,7 @@ impl Shared {
     }
 
     /// Takes the next step of the heartbeat. `None` if the connection needs no more of them.
-    fn step_heartbeat(&self, now: Instant, protocol: u16) -> Option<Step> {
+    fn step_heartbeat(&self, now: Instant) -> Option<Step> {
         let mut state = self.state();
         if !state.is_usable() {
             return None;
@@ -299,7 +298,7 @@ impl Shared {
         let step = heartbeat.step(now, bytes);
         match step {
             Step::Wait(_) => {}
-            Step::Send => state.send_heartbeat(protocol, now),
+            Step::Send => state.send_heartbeat(now),
             Step::GiveUp => {
                 state.silent = true;
                 // Reads in flight are hedged now.
@@ -363,8 +362,7 @@ impl Connection {
         state.heartbeat = Some(Heartbeat::new(connect_timeout, Instant::now()));
         drop(state);
         let shared = Arc::clone(&self.shared);
-        let protocol = self.welcome.protocol;
-        rt::spawn(watch(shared, protocol, self.wake_writer.clone(), self.watched.clone())).detach();
+        rt::spawn(watch(shared, self.wake_writer.clone(), self.watched.clone())).detach();
     }
 
     /// Asks a question that no request of the program waits for.
@@ -419,7 +417,7 @@ impl Connection {
     pub(super) fn probe(&self) {
         let mut state = self.shared.state();
         if state.is_usable() && !state.latency.is_timing() {
-            state.send_heartbeat(self.welcome.protocol, Instant::now());
+            state.send_heartbeat(Instant::now());
             drop(state);
             let _ = self.wake_writer.try_send(());
         }
@@ -462,8 +460,7 @@ impl Connection {
         frame.request = state.last_request;
         let unsent = state.outbox.len();
         let writer_sleeps = unsent == 0;
-        wire::encode_for(self.welcome.protocol, frame, &mut state.outbox)
-            .map_err(SendError::Encode)?;
+        wire::encode(frame, &mut state.outbox).map_err(SendError::Encode)?;
         let in_flight = state.waiting.len();
         let sweeper_sleeps = in_flight == 0;
         let reads = self.shared.reads.load(Ordering::Relaxed);
@@ -687,10 +684,10 @@ async fn sweep(shared: Arc<Shared>, woken: Receiver<()>) {
 }
 
 /// The watcher task: sends heartbeats while the node is quiet, and gives it up if it stays so.
-async fn watch(shared: Arc<Shared>, protocol: u16, wake_writer: Sender<()>, woken: Receiver<()>) {
+async fn watch(shared: Arc<Shared>, wake_writer: Sender<()>, woken: Receiver<()>) {
     loop {
         let now = Instant::now();
-        match shared.step_heartbeat(now, protocol) {
+        match shared.step_heartbeat(now) {
             Some(Step::Wait(until)) => {
                 // The channel closes when the connection is dropped.
                 if let Ok(Err(_)) = rt::timeout(until - now, woken.recv()).await {

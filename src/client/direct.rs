@@ -12,7 +12,6 @@ use std::time::Instant;
 
 use futures_lite::{FutureExt, future};
 
-use super::checks::check_protocol;
 use super::connection::{NoReply, SentRequest, Timing};
 use super::pool::{Pool, Route};
 use super::retry_policy::{RetryPolicy, cap_timeout, within};
@@ -26,7 +25,6 @@ pub(super) async fn send(
     (deadline, reports_silence): (Instant, bool),
 ) -> Option<SentRequest> {
     let replica = route.replica()?;
-    check_protocol(&frame.message, &replica.welcome).ok()?;
     let mut deadlines = policy.deadlines(deadline, reports_silence);
     if policy.timing == Timing::Regular && policy.side_effect == SideEffect::None {
         deadlines.timing = Timing::Hedged;
@@ -97,7 +95,6 @@ async fn hedge(
 ) -> Option<Response> {
     let left = deadline.checked_duration_since(Instant::now() + policy.grace())?;
     let other = pool.hedge(route)?;
-    check_protocol(&frame.message, &other.welcome).ok()?;
     cap_timeout(&mut frame.message, left);
     let sent = other.send(frame, policy.deadlines(deadline, false)).await.ok()?;
     sent.await.ok().filter(|response| !matches!(response, Response::Failure(_)))

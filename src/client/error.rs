@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use super::invalid::InvalidRequest;
 use super::response::PutResponse;
-use ringdove_protocol::wire::{CommandError, FailureReason, HistoryError, legacy};
+use ringdove_protocol::wire::{CommandError, FailureReason, HistoryError};
 
 /// Why a request did not succeed, with the reason as a type. It is the error of a client from
 /// [`Client::open`](super::Client::open).
@@ -69,7 +69,7 @@ pub struct DialFailure {
 impl DialFailure {
     /// The reason as it is shown, which says so if access was denied.
     pub(super) fn describe(&self) -> String {
-        if self.access_denied { legacy::mark_access_denied(&self.why) } else { self.why.clone() }
+        if self.access_denied { format!("no access: {}", self.why) } else { self.why.clone() }
     }
 }
 
@@ -211,8 +211,9 @@ impl RequestError {
 
     /// The remedy for an error whose reason has none of its own.
     pub(super) fn general_remedy(&self) -> &'static str {
-        let wants_credentials =
-            |it: &DialFailure| it.access_denied && !legacy::is_native_closed(&it.why);
+        let wants_credentials = |it: &DialFailure| {
+            it.access_denied && !it.why.ends_with(ringdove_protocol::wire::NATIVE_CLOSED)
+        };
         match self {
             Self::Unreachable { tried } if tried.iter().any(wants_credentials) => {
                 "use the cluster's secret file, or a token that `ringdove token new --role write` \

@@ -11,7 +11,7 @@ use ringdove_protocol::wire::{
 };
 
 use super::types::Terms;
-use super::{Client, ClientError, InvalidRequest, RequestError};
+use super::{Client, RequestError};
 
 /// How often a request waits for the clocks of the nodes. Another node may answer each time.
 const WAITS_MAX: u32 = 4;
@@ -22,28 +22,22 @@ impl<E: From<RequestError>> Client<E> {
         History { client: self, key: key.clone(), terms: Terms::default(), content_bytes: u32::MAX }
     }
 
-    /// The size of the versions on the node that answers, in bytes. `None` if its release keeps none.
+    /// The size of the versions on the node that answers, in bytes. It is never `None`.
     pub async fn history_bytes(&self) -> Result<Option<u64>, E> {
         match self.execute(Request::Cluster(ClusterRequest::HistoryBytes)).await {
             Ok(Response::ClusterAnswer(ClusterAnswer::HistoryBytes(bytes))) => Ok(Some(bytes)),
             Ok(_) => Err(unfitting().into()),
-            Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
 
     /// The time by the slowest clock of the members, in milliseconds since 1970. A write that begins
     /// afterwards gets no earlier timestamp, so this is the `until_ms` for a [`History::revert`] that
-    /// must spare such writes. With a node of an earlier release it is the local time less the allowed skew.
+    /// must spare such writes.
     pub async fn earliest_clock(&self) -> Result<u64, E> {
         match self.execute(Request::Cluster(ClusterRequest::EarliestClock)).await {
             Ok(Response::ClusterAnswer(ClusterAnswer::EarliestClock(time_ms))) => Ok(time_ms),
             Ok(_) => Err(unfitting().into()),
-            Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) => {
-                let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-                Ok((now.as_millis() as u64)
-                    .saturating_sub(ringdove_protocol::ring::CLOCK_SKEW_MAX_MS))
-            }
             Err(error) => Err(error.into()),
         }
     }
@@ -54,7 +48,7 @@ impl<E: From<RequestError>> Client<E> {
 ///
 /// ```no_run
 /// # use ringdove_client::{Client, Key, RequestError};
-/// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
+/// # async fn example(client: Client, key: Key) -> Result<(), RequestError> {
 /// let history = client.history(&key);
 /// let page = history.versions(None, 10).await?;
 /// if let [latest, earlier, ..] = &page.versions[..] {
@@ -68,7 +62,7 @@ impl<E: From<RequestError>> Client<E> {
 ///
 /// A request that the history cannot serve fails with [`CommandError::History`].
 #[derive(Debug, Clone)]
-pub struct History<'a, E = ClientError> {
+pub struct History<'a, E = RequestError> {
     client: &'a Client<E>,
     key: Key,
     terms: Terms,

@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::fmt;
 use std::time::Duration;
 
-use ringdove_protocol::key::VALUE_BYTES_MAX;
+use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
 use ringdove_protocol::wire::{
-    BadTransaction, BadWriter, FailureReason, Kind, NAME_BYTES_MAX, WireError,
+    BadTransaction, BadWriter, FailureReason, NAME_BYTES_MAX, WireError,
 };
 
 /// The longest TTL of a lease.
@@ -68,18 +68,14 @@ pub enum InvalidRequest {
         /// What the node cannot do, in English.
         ability: &'static str,
     },
-    /// The message is not one that clients send.
-    NotARequest(Kind),
+    /// The key of an update is a counter.
+    #[non_exhaustive]
+    UpdateOfCounter {
+        /// The key.
+        key: Key,
+    },
     /// The request does not fit into a frame.
     Encoding(WireError),
-    /// A reason that has only English, such as one that was converted from a [`ClientError`](super::ClientError).
-    #[non_exhaustive]
-    Other {
-        /// What is wrong.
-        problem: String,
-        /// What helps, if the text says so.
-        remedy: Option<String>,
-    },
 }
 
 impl InvalidRequest {
@@ -117,12 +113,11 @@ impl InvalidRequest {
                 format!("node {node} has an earlier release, which cannot {ability}"),
                 Some("upgrade all nodes first".into()),
             ),
-            Self::NotARequest(kind) => (
-                format!("clients cannot send {kind}"),
-                Some("send a read, a write or a question".into()),
+            Self::UpdateOfCounter { key } => (
+                format!("{key} is a counter, which cannot be updated"),
+                Some("use `Client::counter`".into()),
             ),
             Self::Encoding(error) => (error.to_string(), None),
-            Self::Other { problem, remedy } => (problem.clone(), remedy.as_deref().map(Cow::from)),
         }
     }
 }

@@ -10,11 +10,11 @@ use std::task::{Context, Poll};
 use futures_lite::{Stream, StreamExt, stream};
 use thiserror::Error;
 
-use super::{Client, InvalidRequest, RequestError};
+use super::{Client, RequestError};
 use ringdove_protocol::key::{Key, KeyError};
 use ringdove_protocol::wire::{
-    Answer, ClusterAnswer, ClusterRequest, KeyBounds, KeyCacheInfo, KeyQuery, Request, Response,
-    TypedKey, TypedKeyPage,
+    ClusterAnswer, ClusterRequest, KeyBounds, KeyCacheInfo, KeyQuery, Request, Response, TypedKey,
+    TypedKeyPage,
 };
 
 const DEFAULT_PAGE_SIZE: u32 = 1_000;
@@ -25,7 +25,7 @@ impl<E: From<RequestError>> Client<E> {
     ///
     /// ```no_run
     /// # use ringdove_client::{Client, RequestError};
-    /// # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let mut keys = client.keys("carts").prefix("shop-7:").stream();
     /// while let Some(listed) = keys.next().await {
     ///     client.delete(&listed?.key).await?;
@@ -62,18 +62,17 @@ impl<E: From<RequestError>> Client<E> {
         }
     }
 
-    /// The key cache of the node that answers. `None` if its release has none.
+    /// The key cache of the node that answers. It is never `None`.
     pub async fn key_cache(&self) -> Result<Option<KeyCacheInfo>, E> {
         match self.execute(Request::Cluster(ClusterRequest::KeyCache)).await {
             Ok(Response::ClusterAnswer(ClusterAnswer::KeyCache(cache))) => Ok(Some(cache)),
             Ok(other) => Err(unexpected(&other).into()),
-            Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
 }
 
-impl Client<RequestError> {
+impl Client {
     /// Fetches a page as the node sends it, which may lack the keys of its `missing` members.
     /// With bounds it is in byte order.
     #[doc(hidden)]
@@ -82,16 +81,8 @@ impl Client<RequestError> {
         query: &KeyQuery,
         bounds: Option<&KeyBounds>,
     ) -> Result<TypedKeyPage, RequestError> {
-        let response = match self.execute(query.clone().into_request(bounds.cloned())).await {
-            // A node of an earlier release lists keys without their types.
-            Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) if bounds.is_none() => {
-                self.execute(Request::Question(query.clone().into())).await
-            }
-            response => response,
-        };
-        match response? {
+        match self.execute(query.clone().into_request(bounds.cloned())).await? {
             Response::ClusterAnswer(ClusterAnswer::Keys(page)) => Ok(page),
-            Response::Answer(Answer::Keys(page)) => Ok(TypedKeyPage::of_plain(page)),
             other => Err(unexpected(&other)),
         }
     }
@@ -127,7 +118,7 @@ fn unexpected(response: &Response) -> RequestError {
 #[derive(Debug, Clone)]
 #[must_use = "call `stream` or `page` to list the keys"]
 pub struct KeysRequest {
-    client: Client<RequestError>,
+    client: Client,
     query: KeyQuery,
     bounds: KeyBounds,
     is_sorted: bool,
@@ -150,7 +141,7 @@ impl KeysRequest {
     ///
     /// ```no_run
     /// # use ringdove_client::{Client, ListError, RequestError};
-    /// # async fn example(client: Client<RequestError>) -> Result<(), ListError> {
+    /// # async fn example(client: Client) -> Result<(), ListError> {
     /// let march = client.keys("orders").start("2026-03").end("2026-04").page().await?;
     /// # Ok(())
     /// # }
@@ -160,8 +151,8 @@ impl KeysRequest {
         self
     }
 
-    /// Lists the keys in token order. That is faster for a whole bucket, and works in a cluster that
-    /// has not completed its upgrade. But nodes then scan the whole bucket even for a small range.
+    /// Lists the keys in token order. That is faster for a whole bucket, but nodes then scan the
+    /// whole bucket even for a small range.
     pub fn unsorted(mut self) -> Self {
         self.is_sorted = false;
         self
@@ -185,7 +176,7 @@ impl KeysRequest {
     ///
     /// ```no_run
     /// # use ringdove_client::{Client, ListError, RequestError};
-    /// # async fn example(client: Client<RequestError>) -> Result<(), ListError> {
+    /// # async fn example(client: Client) -> Result<(), ListError> {
     /// let mut request = client.keys("carts").page_size(100);
     /// loop {
     ///     let page = request.page().await?;

@@ -40,8 +40,7 @@
 //! use ringdove_client::{Client, ClientOptions, Key, RequestError};
 //!
 //! struct Notes {
-//!     // A plain `Client` has the older error type. `.into()` converts to that.
-//!     client: Client<RequestError>,
+//!     client: Client,
 //! }
 //!
 //! impl Notes {
@@ -69,8 +68,8 @@
 //! has siblings to resolve:
 //!
 //! ```no_run
-//! # use ringdove_client::{Client, Key, RequestError};
-//! # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
+//! # use ringdove_client::{Client, Key};
+//! # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 //! let visits = client.counter(&Key::new("stats", b"visits")?).add(1).await?;
 //! let cart = client.map(&Key::new("cart", b"bob")?);
 //! cart.increment("tea", 2).await?;
@@ -85,8 +84,8 @@
 //! operations*: those on one key are linearizable. They need a majority of the key's replicas.
 //!
 //! ```no_run
-//! # use ringdove_client::{Client, Key, RequestError};
-//! # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
+//! # use ringdove_client::{Client, Key};
+//! # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 //! let name = Key::new("users", b"ann")?;
 //! if !client.put(&name, "17").if_absent().await?.is_applied() {
 //!     println!("the name belongs to {:?}", client.get(&name).serial().await?.bytes());
@@ -166,8 +165,7 @@
 //!
 //! # Typed errors
 //!
-//! A client from [`Client::open`] fails with [`RequestError`], which has the reason of a failure as
-//! fields. (One from [`Client::connect`] fails with [`ClientError`], which has a code and English.)
+//! A request fails with [`RequestError`], which has the reason of a failure as fields.
 //!
 //! ```no_run
 //! use ringdove_client::{Client, ClientOptions, FailureReason, Key, Level, RequestError};
@@ -194,7 +192,6 @@ struct Readme;
 
 mod backoff;
 mod checks;
-mod client_error;
 mod conditional;
 mod connection;
 mod dial;
@@ -237,7 +234,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-pub use client_error::{ClientError, EndpointError};
 pub use conditional::{ConditionalRequest, ConditionalResponse};
 pub use error::{DialFailure, NotStable, RequestError, Unknown};
 pub use history::{History, Snapshot};
@@ -285,20 +281,22 @@ pub use ringdove_protocol::types::{Amount, Content, Contribution, DataType, Deci
 pub use ringdove_protocol::wire::{
     Ancestry, Answer, BadFeedCursor, BadTransaction, BadVersion, BadWriter, Basis, ChangeOutcome,
     ChangePlan, ChangeSet, ChangedKey, CommandError, Condition, Denial, Description, Explanation,
-    Failure, FailureCode, FailureReason, FeedCursor, Finding, Get, GetReply, HintInfo,
-    HistoryError, KeyInfo, KeyPage, KeyVersion, LatencyInfo, LeaseInfo, Level, LogStats,
-    MemberInfo, Message, OtherFailure, Outcome, PartitionInfo, PastMember, PlacementInfo, PlanInfo,
-    PlanWarning, PlannedLink, PlannedMember, ProposedChange, Put, PutReply, Question, ReplicaInfo,
-    RequiredRole, RevertOutcome, Reverted, RingInfo, RingMember, RingRequest, ShownValue,
-    SiblingInfo, SiblingList, Source, Status, UnmetLevel, ValueInfo, Version, VersionPage,
-    VersionPlace, Welcome, WriteKind, ZoneChange, ZoneInfo,
+    FailureCode, FailureReason, FeedCursor, Finding, GetReply, HintInfo, HistoryError, KeyInfo,
+    KeyPage, KeyVersion, LatencyInfo, LeaseInfo, Level, LogStats, MemberInfo, OtherFailure,
+    Outcome, PartitionInfo, PastMember, PlacementInfo, PlanInfo, PlanWarning, PlannedLink,
+    PlannedMember, ProposedChange, PutReply, Question, ReplicaInfo, RequiredRole, RevertOutcome,
+    Reverted, RingInfo, RingMember, RingRequest, ShownValue, SiblingInfo, SiblingList, Source,
+    Status, UnmetLevel, ValueInfo, Version, VersionPage, VersionPlace, Welcome, WriteKind,
+    ZoneChange, ZoneInfo,
 };
 
 use dial::ClientIdentity;
 use pool::{ConnectTimeouts, Pool};
 use retry_policy::millis;
 use ringdove_protocol::timeouts::TimeoutFactor;
-use ringdove_protocol::wire::{Consistency, Hello, NAME_BYTES_MAX, Purpose, Request, Response};
+use ringdove_protocol::wire::{
+    Consistency, Get, Hello, NAME_BYTES_MAX, Purpose, Put, Request, Response,
+};
 
 /// Options that all requests of a client share.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -325,10 +323,9 @@ impl Default for ClientOptions {
 
 /// A client of a cluster. Clones share their connections.
 ///
-/// `E` is the error type of its requests: [`RequestError`] after [`Client::open`], which new
-/// programs should use, and [`ClientError`] after [`Client::connect`].
+/// `E` is the error type of its requests. [`Client::with_error_type`] changes it.
 #[derive(Debug, Clone)]
-pub struct Client<E = ClientError> {
+pub struct Client<E = RequestError> {
     pool: Arc<Pool>,
     options: Arc<ClientOptions>,
     /// Whether requests may go straight to the replicas of their keys.
@@ -340,34 +337,6 @@ pub struct Client<E = ClientError> {
 }
 
 impl Client {
-    /// Connects as [`Client::open`] does without credentials, but returns a client whose errors
-    /// have no typed reasons.
-    pub async fn connect<E: AsRef<str>>(
-        endpoints: &[E],
-        options: ClientOptions,
-    ) -> Result<Client, ClientError> {
-        Ok(Client::open(endpoints, options, None).await?.with_error_type())
-    }
-
-    /// Connects as [`Client::open`] does with credentials, but returns a client whose errors have
-    /// no typed reasons.
-    pub async fn connect_with<E: AsRef<str>>(
-        endpoints: &[E],
-        options: ClientOptions,
-        credentials: Credentials,
-    ) -> Result<Client, ClientError> {
-        Ok(Client::open(endpoints, options, Some(credentials)).await?.with_error_type())
-    }
-}
-
-/// Lets [`Client::open`] fill a field whose type is just `Client`.
-impl From<Client<RequestError>> for Client {
-    fn from(client: Client<RequestError>) -> Self {
-        client.with_error_type()
-    }
-}
-
-impl Client<RequestError> {
     /// Connects to the first endpoint that accepts this client. An endpoint is `host:port`, with a
     /// host name or an address. Nodes that are already serving are preferred. One endpoint is enough,
     /// because the client then [fails over](self#failover) to the other members too.
@@ -428,8 +397,7 @@ impl Client<RequestError> {
 }
 
 impl<E: From<RequestError>> Client<E> {
-    /// A clone whose requests fail with another error type, such as [`RequestError`] in place of
-    /// [`ClientError`]. It shares the connection.
+    /// A clone whose requests fail with another error type, such as the program's own. It shares the connection.
     pub fn with_error_type<F: From<RequestError>>(&self) -> Client<F> {
         let (pool, options) = (Arc::clone(&self.pool), Arc::clone(&self.options));
         let Client { is_routed, exceeds_limit, timeout_factor, .. } = *self;

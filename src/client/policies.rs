@@ -20,7 +20,7 @@ impl<E: From<RequestError>> Client<E> {
     /// ```no_run
     /// use ringdove_client::{BucketPolicy, Client, RequestError};
     ///
-    /// # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let mut policy = BucketPolicy::default();
     /// policy.available = true;
     /// client.set_policy(&"carts*".parse()?, policy).await?;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::request::{Boxed, whole_millis};
 use super::retry_policy::millis;
-use super::{Client, ClientError, RequestError, retry_policy};
+use super::{Client, RequestError, retry_policy};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{
     Action, Consistency, Level, Operation, PutReply, Renew, Request, Response,
@@ -23,7 +23,7 @@ impl<E: From<RequestError>> Client<E> {
     /// use ringdove_client::{Client, Key, RenewResponse, RequestError};
     /// use std::time::Duration;
     ///
-    /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
+    /// # async fn example(client: Client, key: Key) -> Result<(), RequestError> {
     /// match client.expire(&key, Duration::from_secs(1800)).if_later().await? {
     ///     RenewResponse::Renewed { .. } => println!("the session lasts another 30 minutes"),
     ///     RenewResponse::ConditionNotMet => println!("it lasts longer than that anyway"),
@@ -63,11 +63,9 @@ impl<E: From<RequestError>> Client<E> {
 /// failure, may both find theirs met, and then the later deadline wins.
 ///
 /// Each level that is not named is that of the bucket's policy, or else a quorum.
-///
-/// A cluster refuses the request until all its nodes speak protocol 7.
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
-pub struct RenewRequest<'a, E = ClientError> {
+pub struct RenewRequest<'a, E = RequestError> {
     client: &'a Client<E>,
     key: Key,
     renew: Renew,

@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::retry_policy::millis;
-use super::{Client, ClientError, GetResponse, Pending, PutResponse, RequestError};
+use super::{Client, GetResponse, Pending, PutResponse, RequestError};
 use ringdove_protocol::wire::{
-    Basis, Get, Level, Message, Options, Put, Request, Response, Ttl, Write, legacy,
+    Basis, Get, Level, Options, Put, Request, Response, SideEffect, Ttl, Write,
 };
 
 /// A boxed future that may move between threads.
@@ -18,7 +18,7 @@ pub(super) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// A read. Await it to send it.
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
-pub struct GetRequest<'a, E = ClientError> {
+pub struct GetRequest<'a, E = RequestError> {
     pub(super) client: &'a Client<E>,
     pub(super) get: Get,
     pub(super) options: Options,
@@ -70,16 +70,13 @@ impl<'a, E: From<RequestError>> GetRequest<'a, E> {
         self
     }
 
-    /// Sends the request as [`Client::start`] does, and returns a future of its reply.
-    pub async fn start(self) -> Result<Pending<E>, E> {
-        let client = self.client;
-        client.start_request(self.into_request()).await
-    }
-
-    /// The request as a message, for [`Client::start`]. A message always names its level, and
-    /// cannot hold `local` or `available`. To pipeline a request with those, use [`Self::start`].
-    pub fn into_message(self) -> Message {
-        Message::Get(self.get)
+    /// Sends the request and returns a future of its response, so that a caller can pipeline many
+    /// requests without a task for each. This method waits only while 256 requests are in flight.
+    ///
+    /// A request that the endpoint has got is not retried. But after a refusal for lack of replicas,
+    /// later requests go to another endpoint.
+    pub async fn start(self) -> Result<Pending<GetResponse, E>, E> {
+        self.client.start(self.into_request(), |response, _| got(response)).await
     }
 
     /// The read as it would be sent.
@@ -94,14 +91,7 @@ impl<'a, E: From<RequestError>> GetRequest<'a, E> {
     }
 
     pub(super) async fn execute(self) -> Result<GetResponse, RequestError> {
-        let client = self.client;
-        match client.execute(self.into_request()).await? {
-            Response::GetReply(reply) => Ok(reply.into()),
-            other => Err(RequestError::Protocol(format!(
-                "the node answered a get with {}",
-                other.kind()
-            ))),
-        }
+        got(self.client.execute(self.into_request()).await?)
     }
 }
 
@@ -117,7 +107,7 @@ impl<'a, E: From<RequestError>> IntoFuture for GetRequest<'a, E> {
 /// A write or delete. Await it to send it.
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
-pub struct PutRequest<'a, E = ClientError> {
+pub struct PutRequest<'a, E = RequestError> {
     pub(super) client: &'a Client<E>,
     pub(super) put: Put,
     pub(super) ttl: Option<Ttl>,
@@ -209,8 +199,7 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
     /// write. An expired value is no longer returned, and is then removed. Without a TTL, a value
     /// gets that of the bucket's policy, or else stays until a write replaces it.
     ///
-    /// The TTL is measured by the clocks of the nodes, and must be at least one millisecond. All
-    /// nodes must support TTLs: a write through a node that does not is refused.
+    /// The TTL is measured by the clocks of the nodes, and must be at least one millisecond.
     pub fn ttl(self, ttl: Duration) -> Self {
         self.with_ttl(Ttl::of_ms(whole_millis(ttl)))
     }
@@ -228,17 +217,10 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
         self
     }
 
-    /// Sends the request as [`Client::start`] does, and returns a future of its reply.
-    pub async fn start(self) -> Result<Pending<E>, E> {
-        let client = self.client;
-        client.start_request(Request::Put(self.into_write())).await
-    }
-
-    /// The request as a message, for [`Client::start`]. A message always names its level, and
-    /// cannot hold `local`, `available` or `no_default_ttl`. To pipeline a request with those, use
-    /// [`Self::start`].
-    pub fn into_message(self) -> Message {
-        Message::Put(legacy::fold_ttl(self.into_write()))
+    /// Sends the request and returns a future of its response, as [`GetRequest::start`] does. A write
+    /// also waits here while the client waits for the answer to a heartbeat.
+    pub async fn start(self) -> Result<Pending<PutResponse, E>, E> {
+        self.client.start(Request::Put(self.into_write()), written).await
     }
 
     /// The write as it would be sent.
@@ -253,16 +235,9 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
     }
 
     pub(super) async fn execute(self) -> Result<PutResponse, RequestError> {
-        let operation = self.put.operation;
-        let repeatable = self.put.basis != Basis::Overwrite;
-        let client = self.client;
-        match client.execute(Request::Put(self.into_write())).await? {
-            Response::PutReply(reply) => Ok(PutResponse::from_reply(reply, operation)),
-            other => {
-                let why = format!("the node answered a put with {}", other.kind());
-                Err(super::retry_policy::unknown(operation, repeatable, why, None))
-            }
-        }
+        let (client, request) = (self.client, Request::Put(self.into_write()));
+        let effect = request.spec().effect;
+        written(client.execute(request).await?, effect)
     }
 }
 
@@ -272,6 +247,28 @@ impl<'a, E: From<RequestError>> IntoFuture for PutRequest<'a, E> {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.send())
+    }
+}
+
+fn got(response: Response) -> Result<GetResponse, RequestError> {
+    match response {
+        Response::GetReply(reply) => Ok(reply.into()),
+        other => {
+            Err(RequestError::Protocol(format!("the node answered a get with {}", other.kind())))
+        }
+    }
+}
+
+fn written(response: Response, effect: SideEffect) -> Result<PutResponse, RequestError> {
+    let SideEffect::Write { operation, repeatable, .. } = effect else {
+        unreachable!("a put writes a key")
+    };
+    match response {
+        Response::PutReply(reply) => Ok(PutResponse::from_reply(reply, operation)),
+        other => {
+            let why = format!("the node answered a put with {}", other.kind());
+            Err(super::retry_policy::unknown(operation, repeatable, why, None))
+        }
     }
 }
 

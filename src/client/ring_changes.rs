@@ -1,19 +1,18 @@
 //! Showing, planning and changing the members and the copies of a cluster.
 
-use super::{Client, InvalidRequest, RequestError};
+use super::{Client, RequestError};
 use ringdove_protocol::wire::{
     Answer, ChangeOutcome, ChangePlan, ChangeSet, ClusterAnswer, ClusterRequest, PlacementInfo,
-    Question, Request, Response,
+    Request, Response,
 };
 
 impl<E: From<RequestError>> Client<E> {
     /// The copies and the zones, with their unfinished changes. `None` if the node is in no
-    /// cluster, or runs a release in which a cluster has one fixed number of copies.
+    /// cluster.
     pub async fn placement(&self) -> Result<Option<PlacementInfo>, E> {
         match self.execute(Request::Cluster(ClusterRequest::Placement)).await {
             Ok(Response::ClusterAnswer(ClusterAnswer::Placement(placement))) => Ok(placement),
             Ok(other) => Err(unexpected(&other).into()),
-            Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
@@ -23,7 +22,7 @@ impl<E: From<RequestError>> Client<E> {
     /// ```no_run
     /// use ringdove_client::{Client, Copies, RequestError};
     ///
-    /// # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
     /// let copies = Copies::from_words(&["east=3", "west=3"])?;
     /// let plan = client.plan(copies.clone()).await?;
     /// plan.warnings.iter().for_each(|warning| println!("{}", warning.text));
@@ -32,18 +31,8 @@ impl<E: From<RequestError>> Client<E> {
     /// # }
     /// ```
     pub async fn plan(&self, changes: impl Into<ChangeSet>) -> Result<ChangePlan, E> {
-        let set = changes.into();
-        let mut response = self.execute(Request::Cluster(ClusterRequest::Plan(set.clone()))).await;
-        // An earlier release can plan all other changes, and has nothing to warn of.
-        if let Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) = response
-            && set.copies.is_none()
-        {
-            let question = Question::Plan { changes: set.changes };
-            response = self.execute(Request::Question(question)).await;
-        }
-        match response? {
+        match self.execute(Request::Cluster(ClusterRequest::Plan(changes.into()))).await? {
             Response::ClusterAnswer(ClusterAnswer::Plan(plan)) => Ok(*plan),
-            Response::Answer(Answer::Plan(info)) => Ok(info.into()),
             other => Err(unexpected(&other).into()),
         }
     }
@@ -54,7 +43,7 @@ impl<E: From<RequestError>> Client<E> {
     /// ```no_run
     /// use ringdove_client::{Client, Copies, RequestError};
     ///
-    /// # async fn example(client: Client<RequestError>) -> Result<(), Box<dyn std::error::Error>> {
+    /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
     /// client.apply(Copies::Total(5)).await?;
     /// client.apply(Copies::from_words(&["east=3", "west=3"])?).await?;
     /// # Ok(())

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::request::Boxed;
 use super::retry_policy::millis;
 use super::types::after_write;
-use super::{Client, ClientError, GetRequest, GetResponse, InvalidRequest, RequestError};
+use super::{Client, GetRequest, GetResponse, InvalidRequest, RequestError};
 use ringdove_protocol::causality::{Dot, Value};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::DataType;
@@ -39,7 +39,7 @@ impl<'a, E: From<RequestError>> GetRequest<'a, E> {
 /// A serial read. Await it to send it.
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
-pub struct SerialGetRequest<'a, E = ClientError> {
+pub struct SerialGetRequest<'a, E = RequestError> {
     client: &'a Client<E>,
     key: Key,
     timeout_ms: u32,

@@ -20,7 +20,7 @@ use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{Answer, Basis, Explanation, Level, Question};
 
 use super::request::Boxed;
-use super::{Client, ClientError, GetResponse, NotStable, PutRequest, PutResponse, RequestError};
+use super::{Client, GetResponse, NotStable, PutRequest, PutResponse, RequestError};
 
 /// How long one poll may wait for the replicas. Read repair runs only when the read ends, so a
 /// longer timeout would only delay it.
@@ -31,7 +31,7 @@ const POLL_BACKOFF: Duration = Duration::from_millis(100);
 /// A write or delete that waits for all replicas. Await it to send it.
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
-pub struct StableRequest<'a, E = ClientError> {
+pub struct StableRequest<'a, E = RequestError> {
     put: PutRequest<'a, E>,
     wait: Duration,
 }

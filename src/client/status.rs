@@ -11,7 +11,7 @@ impl<E: From<RequestError>> Client<E> {
     ///
     /// ```no_run
     /// # use ringdove_client::{Client, RequestError};
-    /// # async fn example(client: Client<RequestError>) -> Result<(), RequestError> {
+    /// # async fn example(client: Client) -> Result<(), RequestError> {
     /// let status = client.status().await?;
     /// println!("{}: {} of {} members are up", status.health, status.members_up, status.members);
     /// # Ok(())

@@ -14,12 +14,11 @@ use futures_lite::{FutureExt, future};
 use ringdove_io::rt;
 use ringdove_protocol::ring::{Epoch, Token};
 use ringdove_protocol::wire::{
-    FailureCode, FailureReason, Frame, Message, Outcome, Request, Response, SideEffect,
+    FailureCode, FailureReason, Frame, Outcome, Request, Response, SideEffect,
 };
 
 use super::Client;
-use super::checks::{check_protocol, check_request};
-use super::client_error::ClientError;
+use super::checks::check_request;
 use super::connection::{Connection, Deadlines, NoReply, SendError, SentRequest};
 use super::direct;
 use super::error::RequestError;
@@ -31,7 +30,7 @@ use super::retry_policy::{RetryPolicy, cap_timeout, timing_of, within};
 const NOT_READY_BACKOFF: Duration = Duration::from_millis(50);
 
 impl<E: From<RequestError>> Client<E> {
-    /// Sends a `Put`, `Get` or `Question` and waits for its reply. Until the request's timeout:
+    /// Sends any request and waits for its response. Until the request's timeout:
     ///
     /// - A request that a replica has refused, or a read that it does not answer, goes to the
     ///   endpoint. A read for which a replica takes much longer than usual is hedged at another one.
@@ -42,11 +41,6 @@ impl<E: From<RequestError>> Client<E> {
     /// - A write that a node refused because its disk is full or has failed is retried at another
     ///   node.
     /// - A request that a node refused for lack of replicas is retried once at each other endpoint.
-    pub async fn submit(&self, message: Message) -> Result<Message, E> {
-        Ok(self.execute(as_request(message)?).await?.into())
-    }
-
-    /// Sends any request and waits for its response, with the retries of [`Client::submit`].
     #[doc(hidden)]
     pub async fn execute(&self, request: Request) -> Result<Response, RequestError> {
         let (mut frame, policy) = self.prepare(request)?;
@@ -164,9 +158,6 @@ impl<E: From<RequestError>> Client<E> {
             let spare = within(send_by, pin!(self.pool.spare(&asked))).await.ok()??;
             asked.push(spare.endpoint);
             cap_timeout(&mut frame.message, time_left()?);
-            if check_protocol(&frame.message, &spare.welcome).is_err() {
-                continue;
-            }
             let Ok(sent) = within(send_by, pin!(spare.send(frame, deadlines))).await.ok()? else {
                 continue;
             };
@@ -183,18 +174,16 @@ impl<E: From<RequestError>> Client<E> {
         }
     }
 
-    /// Sends a `Put`, `Get` or `Question` and returns a future of its reply, so that a caller can
-    /// pipeline many requests without a task for each. This method waits only while 256 requests
-    /// are in flight, or a write waits for the answer to a heartbeat. A request that the endpoint
-    /// has got is not retried, but after a refusal for lack of replicas, later ones go to another.
-    pub async fn start(&self, message: Message) -> Result<Pending<E>, E> {
-        self.start_request(as_request(message)?).await
-    }
-
-    pub(super) async fn start_request(&self, request: Request) -> Result<Pending<E>, E> {
+    /// Sends a request and returns a future of its response, which `convert` is applied to.
+    pub(super) async fn start<T>(
+        &self,
+        request: Request,
+        convert: Convert<T>,
+    ) -> Result<Pending<T, E>, E> {
         let (mut frame, policy) = self.prepare(request)?;
         let deadline = Instant::now() + policy.timeout();
         let route = self.route(&frame, &policy);
+        let effect = policy.side_effect;
         let direct = match &route {
             Some(route) => direct::send(route, &mut frame, &policy, (deadline, false)).await,
             None => None,
@@ -220,7 +209,7 @@ impl<E: From<RequestError>> Client<E> {
                 Stage::AtEndpoint { sent, policy, pool: Arc::downgrade(&self.pool), _route }
             }
         };
-        Ok(Pending { stage, error: PhantomData })
+        Ok(Pending { stage, effect, convert, error: PhantomData })
     }
 
     /// The route of a request for a key. A wait for a change always goes to the endpoint.
@@ -280,7 +269,6 @@ impl<E: From<RequestError>> Client<E> {
                 Some(connection) => Arc::clone(connection),
                 None => self.pool.connection().await?,
             };
-            check_protocol(&frame.message, &connection.welcome)?;
             match connection.send(frame, deadlines).await {
                 Ok(sent) => return Ok(sent),
                 Err(SendError::Unusable) => {}
@@ -295,11 +283,16 @@ impl<E: From<RequestError>> Client<E> {
     }
 }
 
-/// A request in flight: a future of its reply.
+/// Takes what a caller wants from the response to a request with this side effect.
+type Convert<T> = fn(Response, SideEffect) -> Result<T, RequestError>;
+
+/// A request in flight: a future of its response.
 #[derive(Debug)]
 #[must_use = "await it for the reply"]
-pub struct Pending<E = ClientError> {
+pub struct Pending<T, E = RequestError> {
     stage: Stage,
+    effect: SideEffect,
+    convert: Convert<T>,
     error: PhantomData<fn() -> E>,
 }
 
@@ -320,8 +313,8 @@ impl std::fmt::Debug for Rest {
     }
 }
 
-impl<E: From<RequestError>> Future for Pending<E> {
-    type Output = Result<Message, E>;
+impl<T, E: From<RequestError>> Future for Pending<T, E> {
+    type Output = Result<T, E>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let outcome = match &mut self.stage {
@@ -339,12 +332,11 @@ impl<E: From<RequestError>> Future for Pending<E> {
                 policy.outcome(ended)
             }
         };
-        Poll::Ready(outcome.map(Message::from).map_err(E::from))
+        Poll::Ready(outcome.and_then(|it| (self.convert)(it, self.effect)).map_err(E::from))
     }
 }
 
-/// Whether a node has refused a request because it reaches too few replicas. The code decides,
-/// because nodes of earlier releases name no reason.
+/// Whether a node has refused a request because it reaches too few replicas.
 fn lacks_replicas(response: &Response) -> bool {
     matches!(response, Response::Failure(reason) if reason.code() == FailureCode::LevelNotMet)
 }
@@ -370,11 +362,6 @@ async fn reply_or_pending(sent: SentRequest) -> Result<Response, NoReply> {
         Ok(message) if !lacks_replicas(&message) => Ok(message),
         Ok(_) | Err(_) => future::pending().await,
     }
-}
-
-fn as_request(message: Message) -> Result<Request, RequestError> {
-    let kind = message.kind();
-    Request::try_from(message).map_err(|_| InvalidRequest::NotARequest(kind).into())
 }
 
 fn duration_of(timeout_ms: u32) -> Duration {

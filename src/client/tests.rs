@@ -24,8 +24,8 @@ use ringdove_protocol::causality::{Actor, Dot, DotSet, Meta, Value};
 use ringdove_protocol::key::VALUE_BYTES_MAX;
 use ringdove_protocol::ring::{Epoch, MemberNumber, Slot, Token};
 use ringdove_protocol::wire::{
-    self, Decline, Explanation, Failure, FailureCode, Frame, GetReply, Greeting, HEADER_BYTES,
-    Outcome, PeerMessage, PutReply, Refusal, Refused, ReplicaInfo, SiblingList, Source,
+    self, Decline, Explanation, FailureCode, Frame, GetReply, Greeting, HEADER_BYTES, Outcome,
+    PeerMessage, PutReply, Read, Refusal, Refused, ReplicaInfo, SiblingList, Source, Write,
 };
 
 use super::*;
@@ -34,7 +34,7 @@ use node::{Node, node, serving, unused_endpoint, welcome};
 /// How long a script waits for an event that must come, before the test fails.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-fn connect(endpoints: &[&str]) -> Result<Client, ClientError> {
+fn connect(endpoints: &[&str]) -> Result<Client, RequestError> {
     // Long enough that a script on a slow machine does not count as a silent node.
     let connect_timeout = TEST_TIMEOUT;
     let options =
@@ -42,15 +42,12 @@ fn connect(endpoints: &[&str]) -> Result<Client, ClientError> {
     connect_as(endpoints, options)
 }
 
-fn connect_as(endpoints: &[&str], options: ClientOptions) -> Result<Client, ClientError> {
+fn connect_as(endpoints: &[&str], options: ClientOptions) -> Result<Client, RequestError> {
     Ok(open_as(endpoints, options)?.with_error_type())
 }
 
 /// A script does not expect to be asked for the members or the ring.
-fn open_as(
-    endpoints: &[&str],
-    options: ClientOptions,
-) -> Result<Client<RequestError>, RequestError> {
+fn open_as(endpoints: &[&str], options: ClientOptions) -> Result<Client, RequestError> {
     let opening = Client::open_within(options.connect_timeout, endpoints, options, None);
     block_on(opening).map(|client| client.endpoints_only())
 }
@@ -64,10 +61,10 @@ fn dot() -> Dot {
 }
 
 /// A reply to a read whose value is the key that was read.
-fn found(request: &Frame) -> Message {
-    let Message::Get(get) = &request.message else { panic!("a get, not {request:?}") };
+fn found(request: &Frame<Request>) -> Response {
+    let Request::Get(Read { get, .. }) = &request.message else { panic!("a get, not {request:?}") };
     let value = Value { meta: Meta::default(), bytes: Bytes::copy_from_slice(get.key.key()) };
-    Message::GetReply(GetReply {
+    Response::GetReply(GetReply {
         values: vec![(dot(), value)],
         omitted: 0,
         context: Bytes::from_static(b"context"),
@@ -77,8 +74,8 @@ fn found(request: &Frame) -> Message {
     })
 }
 
-fn put_reply(outcome: Outcome) -> Message {
-    Message::PutReply(PutReply {
+fn put_reply(outcome: Outcome) -> Response {
+    Response::PutReply(PutReply {
         outcome,
         dot: Some(dot()),
         context: Bytes::from_static(b"context"),
@@ -89,15 +86,14 @@ fn put_reply(outcome: Outcome) -> Message {
     })
 }
 
-fn shown(message: Message) -> Bytes {
-    let Message::GetReply(reply) = message else { panic!("a reply to a get, not {message:?}") };
-    GetResponse::from(reply).bytes().expect("one value").clone()
+fn shown(got: GetResponse) -> Bytes {
+    got.values[0].1.bytes.clone()
 }
 
-fn unknown_of(error: ClientError) -> Unknown {
+fn unknown_of(error: RequestError) -> Unknown {
     assert!(error.may_have_applied());
     match error {
-        ClientError::Unknown(unknown) => *unknown,
+        RequestError::Unknown(unknown) => *unknown,
         other => panic!("the outcome is unknown, not {other:?}"),
     }
 }
@@ -112,7 +108,7 @@ fn what_is_asked_for_is_what_is_sent() {
         let request = node.request();
         assert_eq!(request.token, Token::of(&key("ann")));
         assert_eq!(request.slot, request.token.slot());
-        let Message::Put(put) = &request.message else { panic!("a put") };
+        let Request::Put(Write { put, .. }) = &request.message else { panic!("a put") };
         let expected = Put {
             key: key("ann"),
             value: Some(Bytes::from_static(b"tea")),
@@ -129,23 +125,23 @@ fn what_is_asked_for_is_what_is_sent() {
         node.reply(&request, put_reply(Outcome::Ok));
 
         let first = node.request();
-        let Message::Put(delete) = &first.message else { panic!("a delete") };
+        let Request::Put(Write { put: delete, .. }) = &first.message else { panic!("a delete") };
         assert_eq!((&delete.value, &delete.basis), (&None, &Basis::Overwrite));
         node.reply(&first, put_reply(Outcome::Ok));
         let second = node.request();
-        let Message::Put(again) = &second.message else { panic!("a delete") };
+        let Request::Put(Write { put: again, .. }) = &second.message else { panic!("a delete") };
         assert_ne!(delete.operation, again.operation, "every write has its own operation ID");
         assert_eq!(again.basis, Basis::Blind);
         node.reply(&second, put_reply(Outcome::Ok));
         let third = node.request();
-        let Message::Put(retry) = &third.message else { panic!("a put") };
+        let Request::Put(Write { put: retry, .. }) = &third.message else { panic!("a put") };
         assert_eq!((retry.operation, retry.again), (7, true));
         node.reply(&third, put_reply(Outcome::Ok));
 
         let question = node.request();
-        assert_eq!(question.message, Message::Question(Question::Members));
+        assert_eq!(question.message, Request::Question(Question::Members));
         let answer = Answer::Siblings(SiblingList::default());
-        node.reply(&question, Message::Answer(answer));
+        node.reply(&question, Response::Answer(answer));
     });
     let client = connect(&[&addr]).expect("connected");
     assert_eq!(client.node(), Some(welcome(true)));
@@ -166,21 +162,24 @@ fn what_is_asked_for_is_what_is_sent() {
 #[test]
 fn answers_find_their_requests_in_any_order() {
     let (addr, script) = serving(|node| {
-        let mut requests: Vec<Frame> = (0..100).map(|_| node.request()).collect();
+        let mut requests: Vec<Frame<Request>> = (0..100).map(|_| node.request()).collect();
         requests.reverse();
         for request in requests {
             // A duplicate answer, or one to an unknown request, has no effect.
             node.reply(&Frame { request: 1 << 40, ..request.clone() }, found(&request));
             node.reply(&request, found(&request));
-            node.reply(&request, Message::Failure(Failure::new(FailureCode::Refused, "twice")));
+            node.reply(
+                &request,
+                Response::Failure(FailureReason::other(FailureCode::Refused, "twice")),
+            );
         }
     });
     let client = connect(&[&addr]).expect("connected");
     block_on(async {
         let mut pending = Vec::new();
         for number in 0..100 {
-            let get = client.get(&key(&number.to_string())).into_message();
-            pending.push((number, client.start(get).await.expect("sent")));
+            let get = client.get(&key(&number.to_string()));
+            pending.push((number, get.start().await.expect("sent")));
         }
         for (number, pending) in pending {
             let reply = pending.await.expect("answered");
@@ -194,7 +193,7 @@ fn answers_find_their_requests_in_any_order() {
 fn the_next_request_waits_while_256_are_in_flight() {
     let (go, gone) = std::sync::mpsc::channel();
     let (addr, script) = serving(move |node| {
-        let requests: Vec<Frame> = (0..256).map(|_| node.request()).collect();
+        let requests: Vec<Frame<Request>> = (0..256).map(|_| node.request()).collect();
         gone.recv_timeout(TEST_TIMEOUT).expect("told to go on");
         node.reply(&requests[0], found(&requests[0]));
         let last = node.request();
@@ -202,12 +201,12 @@ fn the_next_request_waits_while_256_are_in_flight() {
     });
     let client = connect(&[&addr]).expect("connected");
     block_on(async {
-        let get = || client.get(&key("ann")).into_message();
+        let get = || client.get(&key("ann"));
         let mut pending = Vec::new();
         for _ in 0..256 {
-            pending.push(client.start(get()).await.expect("sent"));
+            pending.push(get().start().await.expect("sent"));
         }
-        let mut last = pin!(client.start(get()));
+        let mut last = pin!(get().start());
         assert!(future::poll_once(last.as_mut()).await.is_none(), "there is no room");
         go.send(()).expect("the script waits");
         let answered = pending.swap_remove(0).await.expect("answered");
@@ -227,23 +226,23 @@ fn a_write_that_has_long_waited_behind_large_ones_is_refused_instead_of_sent_lat
         gone.recv_timeout(TEST_TIMEOUT).expect("told to go on");
         node.reply(&requests[0], put_reply(Outcome::Ok));
         let next = node.request();
-        assert!(matches!(&next.message, Message::Get(_)), "the late write was sent");
+        assert!(matches!(&next.message, Request::Get(_)), "the late write was sent");
         node.reply(&next, found(&next));
     });
     let client = connect(&[&addr]).expect("connected");
     block_on(async {
-        let large = || client.put(&key("ann"), vec![0; VALUE_BYTES_MAX]).blind().into_message();
-        let first = client.start(large()).await.expect("sent");
-        let _second = client.start(large()).await.expect("sent");
-        let small = client.put(&key("ann"), "late").blind().timeout(TIMEOUT).into_message();
-        let mut late = pin!(client.start(small));
+        let large = || client.put(&key("ann"), vec![0; VALUE_BYTES_MAX]).blind();
+        let first = large().start().await.expect("sent");
+        let _second = large().start().await.expect("sent");
+        let small = client.put(&key("ann"), "late").blind().timeout(TIMEOUT);
+        let mut late = pin!(small.start());
         assert!(future::poll_once(late.as_mut()).await.is_none(), "there is no room");
         rt::sleep(TIMEOUT / 3).await;
         go.send(()).expect("the script waits");
         first.await.expect("answered");
         let refusal = late.await.expect_err("it is not sent").to_string();
         assert!(refusal.contains("overloaded"), "{refusal}");
-        let read = client.submit(client.get(&key("ann")).into_message()).await;
+        let read = client.get(&key("ann")).await;
         assert_eq!(shown(read.expect("answered")), "ann");
     });
     script.join().expect("the script ran");
@@ -252,11 +251,11 @@ fn a_write_that_has_long_waited_behind_large_ones_is_refused_instead_of_sent_lat
 #[test]
 fn a_client_without_backpressure_sends_more_than_256() {
     let (addr, script) = serving(|node| {
-        let requests: Vec<Frame> = (0..300).map(|_| node.request()).collect();
+        let requests: Vec<Frame<Request>> = (0..300).map(|_| node.request()).collect();
         requests.iter().for_each(|request| node.reply(request, found(request)));
     });
     let client = connect(&[&addr]).expect("connected").without_backpressure();
-    let start = |_| block_on(client.start(client.get(&key("ann")).into_message())).expect("sent");
+    let start = |_| block_on(client.get(&key("ann")).start()).expect("sent");
     for pending in Vec::from_iter((0..300).map(start)) {
         assert_eq!(shown(block_on(pending).expect("answered")), "ann");
     }
@@ -274,7 +273,7 @@ fn a_refused_handshake_is_reported_with_the_nodes_message() {
     let (first, script) = node(refuse);
     let unused = unused_endpoint();
     let error = connect(&[&first, &unused, "no port here"]).expect_err("no node accepts it");
-    let ClientError::Unreachable { tried } = &error else { panic!("{error:?}") };
+    let RequestError::Unreachable { tried } = &error else { panic!("{error:?}") };
     let endpoints: Vec<&str> = tried.iter().map(|tried| tried.endpoint.as_str()).collect();
     assert_eq!(endpoints, [&first, &unused, "no port here"]);
     assert!(tried[0].why.contains("four thousand"), "{}", tried[0].why);
@@ -312,12 +311,12 @@ fn a_protocol_violation_ends_the_connection() {
     // A flipped bit, an impossible length, a kind that is not a reply, another protocol altogether.
     let mut flipped = Vec::new();
     let slot = Slot::new(0).expect("a slot");
-    let message = Message::Failure(Failure::new(FailureCode::Refused, "no"));
+    let message = Response::Failure(FailureReason::other(FailureCode::Refused, "no"));
     let frame = Frame { slot, epoch: Epoch(0), request: 1, token: Token(0), message };
     wire::encode(&frame, &mut flipped).expect("it fits");
     flipped[HEADER_BYTES + 3] ^= 1;
     let mut out_of_place = Vec::new();
-    let frame = Frame { message: Message::Peer(PeerMessage::Declined(Decline::NotMine)), ..frame };
+    let frame = frame.map(|_| PeerMessage::Declined(Decline::NotMine));
     wire::encode(&frame, &mut out_of_place).expect("it fits");
     let answers = [
         (flipped, "checksum"),
@@ -337,7 +336,7 @@ fn a_protocol_violation_ends_the_connection() {
         });
         let client = connect(&[&addr]).expect("connected");
         let error = block_on(client.get(&key("ann")).send()).expect_err("no answer");
-        assert!(matches!(error, ClientError::Protocol(_)), "{error:?}");
+        assert!(matches!(error, RequestError::Protocol(_)), "{error:?}");
         assert!(error.to_string().contains(words), "{error}");
         let put = client.put(&key("ann"), "tea").send();
         let unknown = unknown_of(block_on(put).expect_err("no answer"));
@@ -352,11 +351,11 @@ fn a_reply_of_the_wrong_kind_is_an_error() {
         let request = node.request();
         node.reply(&request, put_reply(Outcome::Ok));
         let request = node.request();
-        node.reply(&request, Message::Answer(Answer::Siblings(SiblingList::default())));
+        node.reply(&request, Response::Answer(Answer::Siblings(SiblingList::default())));
     });
     let client = connect(&[&addr]).expect("connected");
     let error = block_on(client.get(&key("ann")).send()).expect_err("a put's reply");
-    assert!(matches!(&error, ClientError::Protocol(why) if why.contains("PutReply")), "{error:?}");
+    assert!(matches!(&error, RequestError::Protocol(why) if why.contains("PutReply")), "{error:?}");
     let error = block_on(client.put(&key("ann"), "tea").send()).expect_err("an answer");
     assert!(unknown_of(error).why.contains("Answer"));
     script.join().expect("the script ran");
@@ -375,7 +374,7 @@ fn the_outcome_that_a_node_reports_is_passed_on() {
         node.reply(&request, put_reply(Outcome::Unknown));
         for (code, _) in codes {
             let request = node.request();
-            node.reply(&request, Message::Failure(Failure::new(code, "in these words")));
+            node.reply(&request, Response::Failure(FailureReason::other(code, "in these words")));
         }
     });
     let client = connect(&[&addr]).expect("connected");
@@ -387,7 +386,7 @@ fn the_outcome_that_a_node_reports_is_passed_on() {
         assert_eq!((unknown.operation, reply.operation), (99, 99));
         for (code, retryable) in codes {
             let error = client.put(&key("ann"), "tea").await.expect_err("refused");
-            assert_eq!(error, ClientError::Refused(Failure::new(code, "in these words")));
+            assert_eq!(error, RequestError::Refused(FailureReason::other(code, "in these words")));
             assert_eq!((error.retryable(), error.may_have_applied()), (retryable, false));
             let text = error.to_string();
             assert!(text.starts_with("in these words; the request had no effect; "), "{text}");
@@ -407,23 +406,18 @@ fn an_invalid_request_is_not_sent() {
             client.put(&key("ann"), "tea").level(Level::Count(0)).await.expect_err("no level"),
             client.get(&key("ann")).level(Level::Count(0)).await.map(drop).expect_err("no level"),
             client.put(&key("ann"), "").context(vec![0; 10 << 20]).await.expect_err("too large"),
-            client
-                .submit(Message::Peer(PeerMessage::Stored))
-                .await
-                .map(drop)
-                .expect_err("no request"),
         ];
         for error in refused {
-            assert!(matches!(error, ClientError::Invalid(_)), "{error:?}");
+            assert!(matches!(error, RequestError::Invalid(_)), "{error:?}");
             assert!(error.to_string().contains("nothing was sent"));
         }
     });
     drop(client);
     script.join().expect("the script ran");
-    assert!(matches!(connect(&[]), Err(ClientError::Invalid(_))));
+    assert!(matches!(connect(&[]), Err(RequestError::Invalid(_))));
     let options = ClientOptions { name: "x".repeat(300), ..ClientOptions::default() };
-    let error = block_on(Client::connect(&[addr], options)).expect_err("the name is too long");
-    assert!(matches!(error, ClientError::Invalid(_)), "{error:?}");
+    let error = block_on(Client::open(&[addr], options, None)).expect_err("the name is too long");
+    assert!(matches!(error, RequestError::Invalid(_)), "{error:?}");
 }
 
 #[test]
@@ -441,7 +435,8 @@ fn the_largest_values_go_through_both_ways() {
     let (addr, script) = serving(|node| {
         for _ in 0..4 {
             let request = node.request();
-            let Message::Put(Put { value: Some(value), .. }) = &request.message else {
+            let Request::Put(Write { put: Put { value: Some(value), .. }, .. }) = &request.message
+            else {
                 panic!("a put")
             };
             let value = Value { meta: Meta::default(), bytes: value.clone() };
@@ -453,7 +448,7 @@ fn the_largest_values_go_through_both_ways() {
                 needed: 1,
                 source: Source::Owners,
             };
-            node.reply(&request, Message::GetReply(reply));
+            node.reply(&request, Response::GetReply(reply));
         }
     });
     let client = connect(&[&addr]).expect("connected");
@@ -462,8 +457,15 @@ fn the_largest_values_go_through_both_ways() {
         let value = |fill: u8| Bytes::from(vec![fill; VALUE_BYTES_MAX]);
         let mut pending = Vec::new();
         for fill in 0..4 {
-            let put = client.put(&key("ann"), value(fill)).timeout(TEST_TIMEOUT).into_message();
-            pending.push((fill, client.start(put).await.expect("sent")));
+            let put = client.put(&key("ann"), value(fill)).timeout(TEST_TIMEOUT);
+            let echo = |response, _| match response {
+                Response::GetReply(reply) => Ok(reply.into()),
+                other => panic!("{other:?}"),
+            };
+            pending.push((
+                fill,
+                client.start(Request::Put(put.into_write()), echo).await.expect("sent"),
+            ));
         }
         for (fill, pending) in pending {
             assert!(shown(pending.await.expect("echoed")) == value(fill));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::request::{Boxed, whole_millis};
 use super::retry_policy::millis;
 use super::serial::unfitting;
-use super::{Client, ClientError, InvalidRequest, RequestError, Versioned};
+use super::{Client, InvalidRequest, RequestError, Versioned};
 use ringdove_protocol::wire::{
     Condition, Request, Response, Transacted, Transaction, TransactionStep, Version,
 };
@@ -37,7 +37,7 @@ impl<E: From<RequestError>> Client<E> {
 ///
 /// ```no_run
 /// # use ringdove_client::{Client, RequestError};
-/// # async fn example(client: Client<RequestError>) -> Result<(), RequestError> {
+/// # async fn example(client: Client) -> Result<(), RequestError> {
 /// let transfer = client.transaction("serial:bank").if_value("ann", "10").if_absent("bob");
 /// if transfer.put("ann", "3").put("bob", "7").await?.is_committed() {
 ///     println!("bob has 7");
@@ -47,7 +47,7 @@ impl<E: From<RequestError>> Client<E> {
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
-pub struct TransactionRequest<'a, E = ClientError> {
+pub struct TransactionRequest<'a, E = RequestError> {
     client: &'a Client<E>,
     transaction: Transaction,
     timeout: Duration,

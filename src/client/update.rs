@@ -63,7 +63,7 @@ impl<E: From<RequestError>> Client<E> {
     ///
     /// ```no_run
     /// # use ringdove_client::{Client, Key, RequestError, Update};
-    /// # async fn example(client: Client<RequestError>, record: Key) -> Result<(), RequestError> {
+    /// # async fn example(client: Client, record: Key) -> Result<(), RequestError> {
     /// // The longest text wins.
     /// client
     ///     .update(&record, |read| {
@@ -133,9 +133,8 @@ where
         let read = attempts.read(read).await?;
         // The sum of a counter is the only value that comes without a context.
         if read.context.is_empty() && !read.is_missing() {
-            let problem = format!("{} is a counter, which cannot be updated", write.put.key);
-            let remedy = Some("use `Client::counter`".to_owned());
-            return Err(RequestError::from(InvalidRequest::Other { problem, remedy }).into());
+            let key = write.put.key;
+            return Err(RequestError::from(InvalidRequest::UpdateOfCounter { key }).into());
         }
         let update = change(&read)?;
         match update {

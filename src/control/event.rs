@@ -45,8 +45,6 @@ pub enum Dialled {
     TimedOut,
     /// A node runs there with another secret, or only one of the two has a secret.
     OtherSecret,
-    /// A node of an earlier release runs there, which takes datagrams only over UDP.
-    NeedsUdp,
     /// The connection was accepted, but no node answered on it.
     NoNode,
 }
@@ -54,7 +52,7 @@ pub enum Dialled {
 impl Dialled {
     /// Whether the result proves that a node runs at the address.
     pub(super) fn shows_node(self) -> bool {
-        matches!(self, Dialled::OtherSecret | Dialled::NeedsUdp)
+        self == Dialled::OtherSecret
     }
 
     /// The result as a clause.
@@ -64,7 +62,6 @@ impl Dialled {
             Dialled::NoRoute => "there is no route to it",
             Dialled::TimedOut => "no answer over UDP or TCP",
             Dialled::OtherSecret => "it does not have the same secret",
-            Dialled::NeedsUdp => "an older release runs there, and UDP does not pass",
             Dialled::NoNode => "it accepts connections, but no node answers",
         }
     }

@@ -7,7 +7,7 @@ use ringdove_protocol::ring::{NodeId, Ring};
 use ringdove_protocol::wire::control::ControlMessage;
 use ringdove_protocol::wire::datagram::{Datagram, FoundingStage, Hello};
 use ringdove_protocol::wire::gossip::Protocols;
-use ringdove_protocol::wire::{RingRequest, legacy};
+use ringdove_protocol::wire::{FailureReason, RingRequest};
 
 use super::Control;
 use super::core::Phase;
@@ -104,7 +104,7 @@ impl Control {
                 }
             }
             ControlMessage::Changed(number, outcome) => {
-                let outcome = outcome.map_err(legacy::ring_change_refusal);
+                let outcome = outcome.map_err(FailureReason::of_refused_change);
                 self.requests.on_outcome(&mut self.core, number, outcome)
             }
             ControlMessage::Greet => self.core.on_greeting(from),

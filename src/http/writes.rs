@@ -101,8 +101,7 @@ pub(super) fn deadline(name: &str, text: &str) -> Result<u64, Problem> {
     })
 }
 
-/// The write with its [`expiry`]. Call it last: a coordinator of an earlier release gets only the
-/// TTL that is left now.
+/// The write with its [`expiry`].
 pub(crate) fn with_expiry(write: Write, at_ms: Option<u64>, now_ms: u64) -> Result<Write, Problem> {
     let Some(at_ms) = at_ms else { return Ok(write) };
     with_ttl(write, Ttl::until(check_future(at_ms, now_ms)?, now_ms))

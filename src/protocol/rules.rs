@@ -129,9 +129,6 @@ rules! {
     RecoverFirst,
     /// Recovery replays all records of a batch, including the last one.
     WholeBatch,
-    /// Nothing is appended to a segment that has a key file, because after a downgrade recovery
-    /// reads only that file.
-    KeyedIsFull,
     /// A block of the index that does not match its checksum is not believed.
     IndexChecked,
     /// A block of the index that cannot be read is not taken for missing rows. The index is rebuilt
@@ -282,8 +279,6 @@ rules! {
     NameOfAnyEntry,
     /// The reset of slot 0 does not hide the name rows, which have its first token.
     NamesHaveNoSlot,
-    /// The keys that an index has when it gets its files get name rows.
-    OldKeysNamed,
     /// The context of a read does not cover a value that was hidden without being deleted.
     HiddenIsUnseen,
     /// A local request counts only the members in its coordinator's zone.

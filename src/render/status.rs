@@ -1,7 +1,7 @@
 //! `status` as JSON, and as text: the health, the most serious problems, then the figures.
 
 use ringdove_protocol::wire::{
-    ClusterHealth, KeyCacheInfo, LogStats, MemoryInfo, PlacementInfo, ProgressInfo, Status, legacy,
+    ClusterHealth, KeyCacheInfo, LogStats, MemoryInfo, PlacementInfo, ProgressInfo, Status,
 };
 use serde::Serialize;
 
@@ -13,7 +13,7 @@ use super::words::{count, list, size, wrapped};
 /// The most entries of a rebalancing that are shown. There may be two for each member.
 const MOVES_SHOWN: usize = 4;
 
-/// What is shown with a status. Nodes of earlier releases tell none of it.
+/// What is shown with a status.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct StatusDetails<'a> {
     pub(crate) placement: Option<&'a PlacementInfo>,
@@ -38,7 +38,7 @@ pub(crate) fn status_json(status: &Status, details: StatusDetails<'_>) -> String
         node_memory: Option<&'a MemoryInfo>,
     }
     let StatusDetails { placement, key_cache, history_bytes } = details;
-    let progress = legacy::progress(status, placement);
+    let progress = placement.and_then(|it| it.progress.clone()).unwrap_or_default();
     let conflicts_final = status.is_conflict_count_final();
     json_with_placement(
         &WithDetails {
@@ -74,7 +74,7 @@ pub(crate) fn status_text(
         }
         say("ring", ring(status));
         say("data", data(status));
-        // Nodes of earlier releases do not report their log.
+        // A status may lack the figures of the log.
         if status.node_log.bytes > 0 {
             say("disk", disk(status));
         }
@@ -99,7 +99,8 @@ pub(crate) fn status_text(
 /// If the sentence begins with the word for the cluster's health, puts that word in capitals and
 /// colour.
 fn headed(sentence: &str, status: &Status, paint: Paint) -> String {
-    let Some((word, rest)) = legacy::split_health_label(sentence, status) else {
+    let label = sentence.split_once(':');
+    let Some((word, rest)) = label.filter(|(it, _)| it.eq_ignore_ascii_case(&status.health)) else {
         return sentence.to_owned();
     };
     let word = word.to_uppercase();

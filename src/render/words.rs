@@ -106,7 +106,7 @@ pub(crate) fn time(milliseconds: u64) -> String {
 /// Parses the output of [`time`], or any RFC 3339 time, to milliseconds since 1970. Earlier times
 /// give 0.
 pub(crate) fn parse_time(text: &str) -> Option<u64> {
-    // Earlier releases exported times after the year 9999 in this form.
+    // An export may have a time after the year 9999 in this form.
     if let Some(milliseconds) = text.strip_suffix(" ms (no time)") {
         return milliseconds.parse().ok();
     }

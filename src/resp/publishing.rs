@@ -5,7 +5,6 @@
 
 use bytes::Bytes;
 use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
-use ringdove_protocol::ring::Feature;
 use ringdove_protocol::wire::{
     CHANNEL_BYTES_MAX, Denial, FailureReason, KeyEvent, Notification, Publish, RequiredRole,
     Response, Scope, bucket_of_channel,
@@ -66,14 +65,16 @@ pub fn check_message(channel: &[u8], message: &[u8]) -> Result<(), Reply> {
 pub fn publish(settings: &mut Settings, channel: Bytes, message: Bytes) -> Result<usize, Reply> {
     // A message on a channel of notifications is one of their bucket, whichever the client has selected.
     let notified = bucket_of_channel(&channel, settings.redis());
-    // Earlier releases cannot read the ID, by which it reaches all who may read that bucket.
-    let event_id = (notified.is_some() && settings.has(Feature::RedisSettings)).then_some(0);
+    // By the ID it reaches all who may read that bucket.
+    let event_id = notified.is_some().then_some(0);
     let bucket = notified.unwrap_or_else(|| settings.bucket.clone());
     check(settings, RequiredRole::Write, Scope::Bucket(&bucket))?;
     check_message(&channel, &message)?;
     settings.discovery.check_not_left()?;
-    if !settings.has(Feature::Types) {
-        return Err(not_switched(settings));
+    if settings.ring.is_none() {
+        let why = "LOADING this node is not a member of a cluster, so nothing was published; ask \
+                   another node, and see `ringdove status`";
+        return Err(Reply::Error(why.to_owned()));
     }
     let publish = Publish {
         bucket,
@@ -90,21 +91,8 @@ pub fn publish(settings: &mut Settings, channel: Bytes, message: Bytes) -> Resul
 
 /// Has the keyspace notifications of an event sent when its command has ended, if they are on.
 pub fn notify(settings: &mut Settings, key: &Key, event: KeyEvent) {
-    if let Some((ring, _)) = &settings.switched_ring {
+    if let Some((ring, _)) = &settings.ring {
         let messages = Notification::new(key.clone(), event).messages(&ring.policies);
         settings.channels.published.extend(messages);
     }
-}
-
-fn not_switched(settings: &Settings) -> Reply {
-    if settings.discovery.topology.is_none() {
-        let why = "LOADING this node is not a member of a cluster, so nothing was published; ask \
-                   another node, and see `ringdove status`";
-        return Reply::Error(why.to_owned());
-    }
-    Reply::error(format!(
-        "the cluster has not switched to protocol {}, so nothing was published; `ringdove status` \
-         names the members that hold the upgrade back",
-        Feature::Types.protocol()
-    ))
 }

@@ -213,7 +213,7 @@ impl Session {
     #[cold]
     fn follow_database(&mut self) {
         let settings = &mut self.settings;
-        let follows = !settings.is_bucket_named && settings.switched_ring.is_some();
+        let follows = !settings.is_bucket_named && settings.ring.is_some();
         let bucket = settings.redis().bucket_of(settings.database);
         self.next_bucket = bucket.filter(|it| follows && *it != settings.bucket);
         let Some(bucket) = self.next_bucket.take_if(|_| self.commands.is_empty()) else { return };
@@ -464,14 +464,7 @@ impl Session {
         };
         let named = footprint.key_count();
         let bytes = arguments.iter().map(|argument| argument.len()).sum();
-        let renews_here = |key: &Bytes| {
-            self.settings.reads_at_coordinator()
-                || self.settings.key(key).is_ok_and(|key| self.settings.renews_here(&key))
-        };
-        let reads = footprint.reads
-            || footprint.deletes && !self.settings.reads_at_coordinator()
-            || footprint.renews && !arguments.get(1).is_some_and(renews_here);
-        let reads = if reads { named } else { 0 };
+        let reads = if footprint.reads { named } else { 0 };
         let weight = Session::weight_of(arguments.len()).max(named).min(PAGE_KEYS);
         let load =
             Load { keys: named, weight, argument_bytes: bytes, reads, held: bytes, running: 0 };

@@ -10,8 +10,7 @@ use ringdove_protocol::key::{
     DEFAULT_BUCKET, Key, SERIAL_PREFIX, is_serial_bucket, is_tagged_bucket,
 };
 use ringdove_protocol::ring::{
-    BucketPolicy, EventClasses, Feature, MemberNumber, RedisSettings, Ring, Token, View,
-    database_of,
+    BucketPolicy, EventClasses, MemberNumber, RedisSettings, Ring, Token, View, database_of,
 };
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{
@@ -160,9 +159,9 @@ pub struct Settings {
     pub write: Consistency,
     /// The node's clock, in milliseconds since 1970.
     pub now_ms: u64,
-    /// The ring and this node's number in it, once the cluster changes TTLs by renewals. It has the
-    /// members' current names, as the answers of the shards do.
-    pub switched_ring: Option<(Arc<Ring>, MemberNumber)>,
+    /// The ring and this node's number in it, once it has one. It has the members' current names, as
+    /// the answers of the shards do.
+    pub ring: Option<(Arc<Ring>, MemberNumber)>,
     /// The node's statistics, for `INFO`.
     pub figures: NodeStats,
     /// The connection as other clients see it.
@@ -219,7 +218,7 @@ impl Settings {
             read: None,
             write: Consistency::default(),
             now_ms: 0,
-            switched_ring: None,
+            ring: None,
             figures: NodeStats::default(),
             record: Arc::new(ClientRecord::new(id, Default::default(), 0)),
             login: Login::default(),
@@ -234,40 +233,32 @@ impl Settings {
     /// Sets the node's current view. Returns whether its ring may be a new one.
     #[inline]
     pub fn set_view(&mut self, view: Option<&View>) -> bool {
-        let known = &mut self.switched_ring;
+        let known = &mut self.ring;
         // This runs for each command, so avoid touching the ring's reference count, which is shared
         // between threads.
         let is_new = known.as_ref().map(|(ring, _)| Arc::as_ptr(ring))
             != view.map(|it| Arc::as_ptr(&it.ring));
         if is_new {
-            let switched = view.filter(|view| view.ring.has(Feature::Renewals));
-            *known = switched.map(|view| (Arc::clone(&view.ring), view.me));
+            *known = view.map(|view| (Arc::clone(&view.ring), view.me));
         }
         is_new
     }
 
     /// The cluster's settings for Redis clients.
     pub fn redis(&self) -> &RedisSettings {
-        self.switched_ring
-            .as_ref()
-            .map_or(RedisSettings::DEFAULT, |(ring, _)| ring.policies.redis())
+        self.ring.as_ref().map_or(RedisSettings::DEFAULT, |(ring, _)| ring.policies.redis())
     }
 
     /// The keyspace notifications that are on for the connection's bucket.
     pub fn events(&self) -> EventClasses {
-        let ring = self.switched_ring.as_ref();
+        let ring = self.ring.as_ref();
         ring.map_or(EventClasses::NONE, |(ring, _)| ring.policies.events_of(&self.bucket))
     }
 
-    /// Whether TTLs are changed by renewals, and this node is a replica of this key.
+    /// Whether this node is a replica of this key.
     pub fn renews_here(&self, key: &Key) -> bool {
         let slot = || Token::of(key).slot();
-        self.switched_ring.as_ref().is_some_and(|(ring, me)| ring.replica_set(slot()).contains(me))
-    }
-
-    /// Whether a command that reads in order to write is one request, which its coordinator runs.
-    pub fn reads_at_coordinator(&self) -> bool {
-        self.has(Feature::Coordinator)
+        self.ring.as_ref().is_some_and(|(ring, me)| ring.replica_set(slot()).contains(me))
     }
 
     /// Whether the connection's bucket is serial.
@@ -279,11 +270,6 @@ impl Settings {
     /// Whether the connection's bucket is tagged.
     pub fn is_tagged(&self) -> bool {
         is_tagged_bucket(&self.bucket)
-    }
-
-    /// Whether the cluster has switched a feature on.
-    pub fn has(&self, feature: Feature) -> bool {
-        self.switched_ring.as_ref().is_some_and(|(ring, _)| ring.has(feature))
     }
 
     /// The key that a command names.
@@ -299,7 +285,7 @@ impl Settings {
     /// The policy of any bucket, or the defaults if it has none.
     #[inline]
     pub fn policy_of(&self, bucket: &str) -> BucketPolicy {
-        let ring = self.switched_ring.as_ref();
+        let ring = self.ring.as_ref();
         ring.and_then(|(ring, _)| ring.policies.of(bucket)).copied().unwrap_or_default()
     }
 
@@ -313,7 +299,7 @@ impl Settings {
             self.read.unwrap_or(policy.read_level),
             self.write.level.unwrap_or(policy.write_level),
         ];
-        let copies = self.switched_ring.as_ref().map(|(ring, _)| ring.partitions[0].row.len());
+        let copies = self.ring.as_ref().map(|(ring, _)| ring.partitions[0].row.len());
         levels.into_iter().any(|level| match level {
             Level::One => true,
             Level::Count(_) => copies.is_some_and(|it| level.needed(it) < Level::Quorum.needed(it)),
@@ -323,7 +309,7 @@ impl Settings {
 
     /// Whether `GETDEL` and `GETSET` are serial operations.
     pub fn takes_exclusively(&self) -> bool {
-        self.has(Feature::Serial) && !self.asks_fewer_than_a_majority()
+        !self.asks_fewer_than_a_majority()
     }
 
     /// The connection's level and options for reads.

@@ -46,7 +46,6 @@ pub use data::describe::describe_note;
 pub(crate) use data::node_note::NEWEST_FORMAT;
 #[cfg(feature = "cli")]
 pub(crate) use data::note_salvage::has_damaged_notes;
-pub use data::options::NodeOptions;
 pub use data::revoked::revoked_tokens;
 pub use data::standalone::ran_alone;
 #[cfg(feature = "cli")]

@@ -1,7 +1,7 @@
 //! Ring changes with an unknown outcome, and a change that removes the node which was asked to make
 //! it.
 
-use ringdove_protocol::wire::{Answer, Message, Question};
+use ringdove_protocol::wire::{Answer, Question, Request, Response};
 
 use super::played::Port;
 use super::process::{Ended, Peer, directory, ringdove};
@@ -22,14 +22,14 @@ fn an_unanswered_change_is_reported_as_unknown_and_sent_once() {
         let mut node = first.accept();
         if change[0] == "force-epoch" {
             let about_clocks = node.request();
-            node.reply(&about_clocks, Message::Answer(Answer::Doctor(Vec::new())));
+            node.reply(&about_clocks, Response::Answer(Answer::Doctor(Vec::new())));
         }
         if change != ["pause"] {
             node.refuse_plan();
         }
         let request = node.request();
         drop(node);
-        let Message::Question(Question::Change { .. } | Question::Force { .. }) = request.message
+        let Request::Question(Question::Change { .. } | Question::Force { .. }) = request.message
         else {
             panic!("a change, not {request:?}")
         };
@@ -55,7 +55,7 @@ fn a_change_that_is_not_decided_in_time_is_reported_as_unknown() {
     let asked = asked.expect("it runs");
     let mut node = port.accept();
     let request = node.request();
-    node.reply(&request, Message::Answer(Answer::Undecided("nobody leads".to_owned())));
+    node.reply(&request, Response::Answer(Answer::Undecided("nobody leads".to_owned())));
     let told = Ended::of(asked.wait_with_output().expect("it ends")).with(5);
     let error = told.error();
     assert_eq!(

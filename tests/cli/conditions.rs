@@ -196,7 +196,7 @@ fn a_write_without_an_answer_is_unknown_and_can_be_retried() {
         let mut command = ringdove(words);
         let child = command.args(["-o", "json", "--endpoint", &port.addr()]).spawn();
         let mut node = port.accept();
-        node.raw_request();
+        node.request();
         drop(node);
         Ended::of(child.expect("it runs").wait_with_output().expect("it ends")).with(5)
     };

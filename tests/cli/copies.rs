@@ -92,7 +92,7 @@ impl Cluster {
 }
 
 async fn connect(addr: &str) -> Client {
-    Client::connect(&[addr], client_options()).await.expect("a connection").endpoints_only()
+    Client::open(&[addr], client_options(), None).await.expect("a connection").endpoints_only()
 }
 
 /// How many keys are written before [`Writer::start`] returns.

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use ringdove::client::{Client, ClientError};
+use ringdove::client::{Client, RequestError};
 use ringdove::key::Key;
 use ringdove::rt;
 
@@ -31,7 +31,7 @@ fn node_with_few_descriptors(dir: &Path) -> Peer {
 fn clients_leave_a_node_with_few_descriptors_what_its_log_needs() {
     let dir = directory();
     let peer = node_with_few_descriptors(dir.path());
-    let connect = || rt::block_on(Client::connect(&[&peer.addr], client_options()));
+    let connect = || rt::block_on(Client::open(&[&peer.addr], client_options(), None));
     let key = Key::new("default", b"k").expect("a key");
     let mut clients = Vec::new();
     let refused = loop {
@@ -42,7 +42,7 @@ fn clients_leave_a_node_with_few_descriptors_what_its_log_needs() {
         assert!(clients.len() < 100, "it has no descriptors for so many");
     };
     assert!(clients.len() > 10, "only {} clients were let in", clients.len());
-    let ClientError::Unreachable { tried } = &refused else { panic!("{refused:?}") };
+    let RequestError::Unreachable { tried, .. } = &refused else { panic!("{refused:?}") };
     assert!(tried[0].why.contains("clients are connected; try another node"), "{refused}");
     let (mut redis, mut said) =
         (TcpStream::connect(&peer.addr).expect("it listens"), String::new());
@@ -103,7 +103,7 @@ fn a_node_that_is_full_of_clients_can_be_observed_and_joined() {
 
     let mut options = client_options();
     options.name = "ringdove-observer".to_owned();
-    let observer = rt::block_on(Client::connect(&[&full.addr], options)).expect("an observer");
+    let observer = rt::block_on(Client::open(&[&full.addr], options, None)).expect("an observer");
     let key = Key::new("default", b"k").expect("a key");
     let refusal = rt::block_on(observer.put(&key, "v").send()).expect_err("it may not write");
     assert!(refusal.to_string().contains("for questions about the cluster"), "{refusal}");

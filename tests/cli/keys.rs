@@ -6,7 +6,8 @@ use std::path::Path;
 
 use ringdove_protocol::causality::{Actor, Dot, Value as Written};
 use ringdove_protocol::wire::{
-    Answer, GetReply, KeyInfo, KeyPage, Level, Message, Question, Source,
+    ClusterAnswer, ClusterRequest, GetReply, KeyInfo, KeyPage, Level, Request, Response, Source,
+    TypedKeyPage,
 };
 use serde_json::Value;
 
@@ -204,20 +205,22 @@ fn an_export_has_each_listed_value_that_a_replica_has() {
     let port = Port::open();
     let addr = port.addr();
     let command = std::thread::spawn(move || run(&["export", "--endpoint", &addr]));
-    // A node of an earlier release is not asked for types.
-    let mut lister = port.accept_speaking(6);
+    let mut lister = port.accept();
     let question = lister.request();
-    assert!(matches!(question.message, Message::Question(Question::Keys { .. })));
+    assert!(matches!(question.message, Request::Cluster(ClusterRequest::SortedKeys { .. })));
     let keys = vec![KeyInfo { bucket: "default".into(), key: b"k".into(), siblings: 2 }];
     let page = KeyPage { keys, ..KeyPage::default() };
-    lister.reply(&question, Message::Answer(Answer::Keys(page)));
+    lister.reply(
+        &question,
+        Response::ClusterAnswer(ClusterAnswer::Keys(TypedKeyPage::of_plain(page))),
+    );
     // A plain key takes no request for collections, which this node would not answer.
     let mut reader = port.accept();
     for (level, answered, values) in
         [(Level::Quorum, 2, &["tea"][..]), (Level::Count(3), 3, &["tea", "milk"])]
     {
         let read = reader.request();
-        assert!(matches!(&read.message, Message::Get(get) if get.level == level), "{read:?}");
+        assert!(matches!(&read.message, Request::Get(it) if it.get.level == level), "{read:?}");
         let value = |(at, text): (u64, &&str)| {
             let bytes = text.as_bytes().to_vec().into();
             (Dot::new(Actor::new(1, 1), at), Written { bytes, ..Written::default() })
@@ -230,7 +233,7 @@ fn an_export_has_each_listed_value_that_a_replica_has() {
             needed: answered,
             source: Source::Owners,
         };
-        reader.reply(&read, Message::GetReply(reply));
+        reader.reply(&read, Response::GetReply(reply));
     }
     let exported = command.join().expect("it ends").with(0);
     assert!(exported.out.contains("\"tea\"") && exported.out.contains("\"milk\""));

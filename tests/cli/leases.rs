@@ -68,7 +68,7 @@ fn other_values_are_left_alone_and_odd_names_stay_text() {
     let name = b"\xff\x1b[2J";
     ringdove::rt::block_on(async {
         let endpoints = [peer.addr.clone()];
-        let client = Client::connect(&endpoints, client_options()).await.expect("a node");
+        let client = Client::open(&endpoints, client_options(), None).await.expect("a node");
         let lease = client.lease(&Key::new("default", name).expect("a key"));
         let request = lease.acquire(std::time::Duration::from_secs(3_600)).holder("a\n\x1b[2J");
         assert!(request.await.expect("an answer").acquired().is_some());

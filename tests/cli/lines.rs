@@ -1,7 +1,9 @@
 //! `put --lines` and `get --lines`: `put` accepts the output of `get`, and the last line of a key
 //! wins.
 
-use ringdove_protocol::wire::{Failure, FailureCode, Message, Outcome, PutReply};
+use ringdove_protocol::wire::{
+    FailureCode, FailureReason, Outcome, PutReply, Request, Response, literal,
+};
 
 use super::played::{Port, written};
 use super::process::{Ended, Peer, directory, ringdove};
@@ -18,11 +20,13 @@ fn the_last_of_the_lines_that_write_one_key_wins() {
     let put = put.expect("it runs");
     let mut node = port.accept();
     // The line is retried at an overloaded node, and no later line with its key overtakes it.
-    let busy = Message::Failure(Failure::new(FailureCode::Overloaded, "later"));
+    let busy = Response::Failure(FailureReason::other(FailureCode::Overloaded, "later"));
     let mut values = Vec::new();
     for reply in [busy].into_iter().chain(vec![written(); 9]) {
         let request = node.request();
-        let Message::Put(put) = &request.message else { panic!("a put, not {request:?}") };
+        let Request::Put(ringdove_protocol::wire::Write { put, .. }) = &request.message else {
+            panic!("a put, not {request:?}")
+        };
         values.push(put.value.clone().expect("a value"));
         node.reply(&request, reply);
     }
@@ -39,11 +43,14 @@ fn a_line_stays_unknown_if_its_retries_are_refused() {
     let (file, addr) = (file.to_str().expect("UTF-8"), port.addr());
     let put = ringdove(&["put", "--lines", file, "--blind", "--endpoint", &addr]).spawn();
     let mut node = port.accept();
-    let Message::PutReply(reply) = written() else { panic!("the reply to a put") };
+    let Response::PutReply(reply) = written() else { panic!("the reply to a put") };
     let request = node.request();
-    node.reply(&request, Message::PutReply(PutReply { outcome: Outcome::Unknown, ..reply }));
+    node.reply(&request, Response::PutReply(PutReply { outcome: Outcome::Unknown, ..reply }));
     while let Some(request) = node.next() {
-        node.reply(&request, Message::Failure(Failure::new(FailureCode::LevelNotMet, "too few")));
+        node.reply(
+            &request,
+            Response::Failure(FailureReason::other(FailureCode::LevelNotMet, "too few")),
+        );
     }
     let ended = Ended::of(put.expect("it runs").wait_with_output().expect("it ends")).with(5);
     assert!(ended.out.contains("0 written, 1 unknown, 0 failed"), "{}", ended.out);
@@ -60,7 +67,7 @@ fn a_load_says_at_once_that_the_disk_is_full_and_where_to_go_on() {
         let args = ["put", "--lines", file, "--endpoint", &addr, "--in-flight", "1"];
         ringdove(&[&args[..], more].concat()).spawn().expect("it runs")
     };
-    let full = || Message::Failure(Failure::new(FailureCode::DiskFull, "no room"));
+    let full = || Response::Failure(FailureReason::other(FailureCode::DiskFull, "no room"));
 
     // If space is freed in time the load continues, and the command has said why it waited.
     let put = load(&["--timeout", "1m"]);
@@ -79,7 +86,9 @@ fn a_load_says_at_once_that_the_disk_is_full_and_where_to_go_on() {
     let request = node.request();
     node.reply(&request, written());
     while let Some(request) = node.next() {
-        let Message::Put(put) = &request.message else { panic!("a put, not {request:?}") };
+        let Request::Put(ringdove_protocol::wire::Write { put, .. }) = &request.message else {
+            panic!("a put, not {request:?}")
+        };
         assert_eq!(put.value.as_deref(), Some(&b"2"[..]));
         node.reply(&request, full());
     }
@@ -92,7 +101,9 @@ fn a_load_says_at_once_that_the_disk_is_full_and_where_to_go_on() {
     let mut node = port.accept();
     for value in ["2", "3", "4"] {
         let request = node.request();
-        let Message::Put(put) = &request.message else { panic!("a put, not {request:?}") };
+        let Request::Put(ringdove_protocol::wire::Write { put, .. }) = &request.message else {
+            panic!("a put, not {request:?}")
+        };
         assert_eq!(put.value.as_deref(), Some(value.as_bytes()));
         node.reply(&request, written());
     }
@@ -110,7 +121,12 @@ fn a_load_tells_a_lack_of_memory_for_keys_from_a_full_disk() {
     let put = ringdove(&args).spawn().expect("it runs");
     let mut node = port.accept();
     while let Some(request) = node.next() {
-        node.reply(&request, Message::Failure(Failure::no_key_memory(215_431, 20_000_000)));
+        node.reply(
+            &request,
+            Response::Failure(
+                literal::KeyMemoryFull { keys: 215_431, limit_bytes: 20_000_000 }.build(),
+            ),
+        );
     }
     let told = Ended::of(put.wait_with_output().expect("it ends")).with(1).err;
     assert!(told.contains("they fill its memory for keys"), "{told}");

@@ -53,7 +53,7 @@ fn a_node_warns_of_a_key_with_17_33_and_65_siblings() {
     start.arg(home.path().join("data")).stderr(File::create(&log).expect("a log"));
     let node = Peer::run_by(start);
     node.says("serving cluster ");
-    let connect = rt::block_on(Client::connect(&[&node.addr], client_options()));
+    let connect = rt::block_on(Client::open(&[&node.addr], client_options(), None));
     let client = connect.expect("a client");
     let key = Key::new("default", b"cart").expect("a key");
     for sibling in 1..=128 {
@@ -104,7 +104,7 @@ fn a_node_serves_while_its_log_is_blocked_and_later_says_how_many_lines_it_dropp
     let mut options = client_options();
     options.name = "\u{1f}".repeat(256);
     for _ in 0..700 {
-        rt::block_on(Client::connect(&[&node.addr], options.clone())).expect("a client");
+        rt::block_on(Client::open(&[&node.addr], options.clone(), None)).expect("a client");
     }
     let dropped = dropped_lines(&node);
     assert!(dropped > 0);

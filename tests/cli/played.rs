@@ -7,7 +7,8 @@ use std::net::{TcpListener, TcpStream};
 use bytes::{Bytes, BytesMut};
 use ringdove_protocol::ring::{ClusterId, MemberNumber, NodeId};
 use ringdove_protocol::wire::{
-    self, Failure, FailureCode, Frame, Greeting, Header, Message, Outcome, PutReply, Welcome,
+    self, FailureCode, FailureReason, Frame, Greeting, Header, Outcome, PutReply, Request,
+    Response, Welcome,
 };
 
 use crate::tools::TIMEOUT;
@@ -26,17 +27,12 @@ impl Port {
 
     /// Accepts the connection of the next command.
     pub fn accept(&self) -> Played {
-        self.accept_speaking(wire::PROTOCOL_MAX)
-    }
-
-    /// Accepts the connection of the next command as a node of this protocol.
-    pub fn accept_speaking(&self, protocol: u16) -> Played {
         let (stream, _) = self.0.accept().expect("a command dials");
         stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
         let mut played = Played { stream, read: BytesMut::new() };
         played.frame().expect("a hello");
         let welcome = Welcome {
-            protocol,
+            protocol: wire::PROTOCOL_MAX,
             node: NodeId(7),
             name: "played".to_owned(),
             cluster: Some(ClusterId(1)),
@@ -58,8 +54,8 @@ impl Port {
 }
 
 /// The answer to a successful write with one of one required acknowledgements.
-pub fn written() -> Message {
-    Message::PutReply(PutReply {
+pub fn written() -> Response {
+    Response::PutReply(PutReply {
         outcome: Outcome::Ok,
         dot: None,
         context: Bytes::new(),
@@ -91,13 +87,8 @@ impl Played {
     }
 
     /// The next request.
-    pub fn request(&mut self) -> Frame {
+    pub fn request(&mut self) -> Frame<Request> {
         self.next().expect("a request")
-    }
-
-    /// Waits for the next request, which may be of a kind that [`Message`] does not have.
-    pub fn raw_request(&mut self) {
-        self.frame().expect("a request");
     }
 
     /// Refuses the request for a plan, with which a command begins a change that moves data.
@@ -105,7 +96,7 @@ impl Played {
         loop {
             let (header, _) = self.frame().expect("a request");
             let request = header.request;
-            let message = Message::Failure(Failure::new(FailureCode::Refused, "no plan"));
+            let message = Response::Failure(FailureReason::other(FailureCode::Refused, "no plan"));
             let mut out = Vec::new();
             let Header { slot, epoch, token, .. } = header;
             wire::encode(&Frame { slot, epoch, request, token, message }, &mut out)
@@ -118,20 +109,23 @@ impl Played {
     }
 
     /// The next request other than a heartbeat; `None` once the command has closed the connection.
-    pub fn next(&mut self) -> Option<Frame> {
+    pub fn next(&mut self) -> Option<Frame<Request>> {
         loop {
             let (header, body) = self.frame()?;
-            let frame = wire::decode(header, body).expect("a message");
+            let frame = Frame::decode(header, &body).expect("a message");
             if header.request != wire::HEARTBEAT_ID {
                 return Some(frame);
             }
-            self.reply(&frame, Message::Failure(Failure::new(FailureCode::Refused, "no key")));
+            self.reply(
+                &frame,
+                Response::Failure(FailureReason::other(FailureCode::Refused, "no key")),
+            );
         }
     }
 
-    pub fn reply(&mut self, to: &Frame, message: Message) {
+    pub fn reply(&mut self, to: &Frame<Request>, message: Response) {
         let mut out = Vec::new();
-        wire::encode(&Frame { message, ..to.clone() }, &mut out).expect("it fits");
+        wire::encode(&to.clone().map(|_| message), &mut out).expect("it fits");
         self.stream.write_all(&out).expect("the command reads");
     }
 }

@@ -5,7 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use ringdove_protocol::causality::{Actor, Dot, Value as Written};
-use ringdove_protocol::wire::{Failure, FailureCode, GetReply, Message, Outcome, PutReply, Source};
+use ringdove_protocol::wire::{
+    FailureCode, FailureReason, GetReply, Outcome, PutReply, Response, Source,
+};
 
 use super::played::{Port, written};
 use super::process::{Ended, Peer, directory, ringdove, run};
@@ -302,7 +304,7 @@ fn an_unknown_outcome_is_followed_by_a_command_that_exists() {
         needed: 1,
         source: Source::Owners,
     };
-    node.reply(&read, Message::GetReply(reply));
+    node.reply(&read, Response::GetReply(reply));
     let write = node.request();
     node.reply(&write, unknown());
     let told = resolve.join().expect("it ends").with(5);
@@ -319,8 +321,9 @@ fn an_unknown_outcome_is_followed_by_a_command_that_exists() {
     let put = asked(&["put", "k", "tea", "--blind"]);
     let mut node = port.accept();
     let write = node.request();
-    let full = Failure::new(FailureCode::TooManySiblings, "the key has 128 conflicting values");
-    node.reply(&write, Message::Failure(full));
+    let full =
+        FailureReason::other(FailureCode::TooManySiblings, "the key has 128 conflicting values");
+    node.reply(&write, Response::Failure(full));
     let told = put.join().expect("it ends").with(4);
     assert!(
         told.err.contains("next:  resolve them:\n       ringdove siblings show k --endpoint "),
@@ -330,9 +333,9 @@ fn an_unknown_outcome_is_followed_by_a_command_that_exists() {
 }
 
 /// The answer to a write that has fewer acknowledgements than its level needs.
-fn unknown() -> Message {
-    let Message::PutReply(reply) = written() else { unreachable!("it is one") };
-    Message::PutReply(PutReply { outcome: Outcome::Unknown, needed: 2, ..reply })
+fn unknown() -> Response {
+    let Response::PutReply(reply) = written() else { unreachable!("it is one") };
+    Response::PutReply(PutReply { outcome: Outcome::Unknown, needed: 2, ..reply })
 }
 
 #[test]

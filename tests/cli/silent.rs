@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, ClientError};
+use ringdove::client::{Client, RequestError};
 use ringdove::key::Key;
 use ringdove::rt;
 use serde_json::Value;
@@ -28,7 +28,7 @@ fn all_writes_but_the_first_get_past_a_stopped_node() {
     let three = Three::start();
     let endpoints: Vec<String> = (0..3).map(|peer| three.at(peer).addr.clone()).collect();
     rt::block_on(async {
-        let connect = || Client::connect(&endpoints, client_options());
+        let connect = || Client::open(&endpoints, client_options(), None);
         let client = connect().await.expect("let in");
         let reader = connect().await.expect("let in");
         client.put(&key(0), "before").await.expect("all three run");
@@ -36,7 +36,7 @@ fn all_writes_but_the_first_get_past_a_stopped_node() {
         three.at(0).freeze();
         // On a slow machine a heartbeat may have found the node silent by now.
         let first = client.put(&key(1), "v").await;
-        assert!(matches!(first, Ok(_) | Err(ClientError::Unknown(_))), "{first:?}");
+        assert!(matches!(first, Ok(_) | Err(RequestError::Unknown(_))), "{first:?}");
         for number in 2..22 {
             client.put(&key(number), "v").await.expect("two nodes take writes");
         }
@@ -51,7 +51,7 @@ fn no_write_is_unknown_after_a_node_has_stopped_while_the_client_was_idle() {
     let three = Three::start();
     let endpoints: Vec<String> = (0..3).map(|peer| three.at(peer).addr.clone()).collect();
     rt::block_on(async {
-        let client = Client::connect(&endpoints, client_options()).await.expect("let in");
+        let client = Client::open(&endpoints, client_options(), None).await.expect("let in");
         client.put(&key(0), "before").await.expect("all three run");
         let name = client.node().expect("connected").name;
         let used = ["ann", "bob", "cyd"].iter().position(|it| *it == name).expect("one of three");

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use ringdove_protocol::wire::{Failure, FailureCode, Message, legacy::ttl_of};
+use ringdove_protocol::wire::{FailureCode, FailureReason, Request, Response};
 use serde_json::Value;
 
 use super::played::{Port, written};
@@ -108,12 +108,12 @@ fn a_retry_does_not_move_a_deadline() {
             .spawn();
     let put = put.expect("it runs");
     let mut node = port.accept();
-    let busy = Message::Failure(Failure::new(FailureCode::Overloaded, "later"));
+    let busy = Response::Failure(FailureReason::other(FailureCode::Overloaded, "later"));
     let [first, second] = [busy, written()].map(|reply| {
         let request = node.request();
         node.reply(&request, reply);
-        let Message::Put(put) = &request.message else { panic!("a put, not {request:?}") };
-        ttl_of(put).expect("a TTL")
+        let Request::Put(write) = &request.message else { panic!("a put, not {request:?}") };
+        write.ttl.expect("a TTL").ms
     });
     assert!(second < first, "the pause before the retry counts: {first} ms, then {second} ms");
     Ended::of(put.wait_with_output().expect("it ends")).with(0);

@@ -7,15 +7,15 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ringdove::server::{Node, NodeConfig};
-use ringdove_protocol::ring::Feature;
+use ringdove_protocol::ring::PROTOCOL_MAX;
 
 use super::process::{Peer, directory, run};
 use super::tools::{free_addr, output_of};
 use crate::tools::TIMEOUT;
-use crate::tools::node_options;
+use crate::tools::node_config;
 
 /// The format of a directory whose cluster has switched to the newest protocol.
-const NEWEST_FORMAT: u8 = 8;
+const NEWEST_FORMAT: u8 = 9;
 
 pub fn metrics(peer: &Peer) -> String {
     let mut stream = TcpStream::connect(&peer.addr).expect("it listens");
@@ -42,7 +42,7 @@ pub fn until_shown(part: &str, read: impl Fn() -> String) {
 
 /// Waits until a node's ring has switched to the newest protocol.
 pub fn until_switched(peer: &Peer) {
-    let line = format!("\nringdove_ring_protocol {}\n", Feature::NEWEST_PROTOCOL);
+    let line = format!("\nringdove_ring_protocol {}\n", PROTOCOL_MAX);
     until_shown(&line, || metrics(peer));
 }
 
@@ -67,46 +67,16 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
     for command in ["status", "doctor", "members"] {
         until_shown("ann runs with --hold-protocol", || bob.run(&[command]).out);
     }
-    assert_eq!([format_of(&data[0]), format_of(&data[1])], [3, 3]);
-    assert!(metrics(&bob).contains("\nringdove_ring_protocol 0\n"));
+    assert_eq!([format_of(&data[0]), format_of(&data[1])], [NEWEST_FORMAT - 1; 2]);
+    assert!(metrics(&bob).contains("\nringdove_ring_protocol 11\n"));
     until_shown("\nringdove_member_clock_offset_seconds{member=\"ann\"", || metrics(&bob));
 
-    let early = bob.run(&["expire", "k", "1h"]).with(7).err;
-    assert!(
-        early.contains("cannot renew a TTL yet") && early.contains("ringdove status"),
-        "{early}"
-    );
-    let early = bob.run(&["bucket", "set", "b", "--available"]).with(7).err;
-    assert!(early.contains("cannot store bucket policies yet"), "{early}");
-    let early = bob.run(&["counter", "add", "k"]).with(7).err;
-    assert!(early.contains("counters") && early.contains("ringdove status"), "{early}");
-    // The commands that also look for counters and collections work without them.
-    bob.run(&["put", "k", "v"]).with(0);
-    assert_eq!(bob.run(&["export"]).with(0).json()["values"][0]["value"], "v");
-    bob.run(&["put", "l", "v"]).with(0);
-    let first = bob.run(&["keys", "--all-buckets", "--limit", "1"]).with(0);
-    let (_, cursor) = first.err.trim().rsplit_once("--from ").expect("there are more");
-    let next = bob.run(&["keys", "--all-buckets", "--from", cursor]).with(0);
-    assert_eq!([&first.json()["key"], &next.json()["key"]], ["k", "l"]);
-    let explained = bob.run(&["explain", "k"]).with(0);
-    assert!(explained.out.contains("\"v\"") && explained.err.is_empty(), "{}", explained.err);
-
-    let mut redis = TcpStream::connect(&bob.addr).expect("it listens");
-    redis.write_all(b"INCR k\r\nQUIT\r\n").expect("sent");
-    let early = std::io::read_to_string(redis).expect("text");
-    assert!(early.starts_with("-ERR") && early.contains("ringdove status"), "{early}");
-    let mut redis = TcpStream::connect(&bob.addr).expect("it listens");
-    redis.write_all(b"MULTI\r\nSET a 1\r\nEXEC\r\nQUIT\r\n").expect("sent");
-    let early = std::io::read_to_string(redis).expect("text");
-    assert!(early.contains("cannot run transactions yet"), "{early}");
-    let early = bob.run(&["set", "add", "tags", "tea"]).with(7).err;
-    assert!(early.contains("counters and collections yet"), "{early}");
+    bob.run(&["set", "add", "tags", "tea"]).with(0);
 
     assert_eq!(ann.stop(), 0);
     let ann = start(0, &[]);
     until_switched(&bob);
-    bob.run(&["bucket", "set", "b", "--available"]).with(0);
-    bob.run(&["set", "add", "tags", "tea"]).with(0);
+    assert_eq!(bob.run(&["set", "members", "tags"]).with(0).out, "tea\n");
     assert_eq!((ann.stop(), bob.stop()), (0, 0));
     assert_eq!([format_of(&data[0]), format_of(&data[1])], [NEWEST_FORMAT; 2]);
 
@@ -182,10 +152,12 @@ fn a_node_follows_its_advertised_name() {
     // The address that the name had when the node started.
     let advertise = Some(([127, 0, 0, 2], listen.port()).into());
     let pages = Some(pages.path().to_owned());
-    let config = NodeConfig { listen, advertise, pages, ..NodeConfig::new(dir.path()) };
-    let mut options = node_options();
-    options.advertised_name = Some(format!("localhost:{}", listen.port()));
-    let node = Node::start_with(config, options).expect("it starts");
+    let config = NodeConfig { listen, advertise, pages, ..node_config(dir.path()) };
+    let node = Node::start(NodeConfig {
+        advertised_name: Some(format!("localhost:{}", listen.port())),
+        ..config
+    })
+    .expect("it starts");
     let endpoint = listen.to_string();
     until_shown(&format!("\"addr\":\"{listen}\""), || {
         run(&["members", "-o", "json", "--endpoint", &endpoint]).out

@@ -29,9 +29,6 @@ test('a planned change is applied, paused and resumed, and a silent member is na
   await answerWith({ rebalancing: { ...rebalancing, bytes_percent: 26, text: 'Any words.' } });
   await page.getByText('Any words.').waitFor();
   assert.deepEqual([await bar.getAttribute('value'), await bar.getAttribute('max')], ['26', '100']);
-  // A node of release 0.1.3 sends no progress.
-  await answerWith(undefined);
-  await page.getByText(/^Rebalancing: .*partitions: paused/).waitFor();
   await page.unrouteAll({ behavior: 'wait' });
 
   await follow(page, 'Cluster');

@@ -5,16 +5,14 @@ use std::fs;
 use std::path::PathBuf;
 
 use ringdove::rt;
-use ringdove::server::{NodeConfig, StartError, back_up, restore, restore_detached, verify};
+use ringdove::server::{Node, NodeConfig, StartError, back_up, restore, restore_detached, verify};
 use ringdove_control::ControlState;
 use ringdove_core::storage::MetaFiles;
 use ringdove_protocol::wire::Level;
 
 use super::{Cluster, eventually, free_addr, get, key, put, values};
 use crate::start_node;
-use crate::start_node_with;
-use crate::tools::{TIMEOUT, node_options};
-use crate::try_start;
+use crate::tools::TIMEOUT;
 
 impl Cluster {
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -186,7 +184,7 @@ fn a_member_with_a_damaged_note_rejoins_and_brings_nothing_back() {
         if is_backup {
             config.pages = cluster.other_machine();
             fs::write(data.join(note), "damaged").unwrap();
-            let refused = try_start(config.clone()).unwrap_err().to_string();
+            let refused = Node::start(config.clone()).unwrap_err().to_string();
             assert!(refused.contains("which cluster the data belongs to"), "{refused}");
             fs::remove_dir_all(&data).unwrap();
             cluster.copy("backup-2", "n2");
@@ -239,7 +237,7 @@ fn a_restore_that_did_not_finish_is_no_data_directory() {
     let note = cluster.path("n0/node.note");
     let last = fs::read(&note).unwrap();
     fs::remove_file(&note).unwrap();
-    let refused = try_start(cluster.config(0)).unwrap_err();
+    let refused = Node::start(cluster.config(0)).unwrap_err();
     assert!(matches!(refused, StartError::Notes { .. }), "{refused:?}");
     assert!(refused.to_string().contains("restore that did not finish"), "{refused}");
     fs::write(&note, last).unwrap();
@@ -266,9 +264,7 @@ fn a_restored_trial_leaves_its_predecessor_alone_until_it_is_told_to_join() {
     cluster.is_untouched();
 
     trial.stop();
-    let mut options = node_options();
-    options.rejoin = true;
-    let _trial = start_node_with(&config, &options);
+    let _trial = crate::start_node(NodeConfig { rejoin: true, ..config });
     cluster.wait_for(0, |status| status.members == 4);
 }
 

@@ -9,7 +9,7 @@ use ringdove_protocol::wire::{Answer, Level, Question, Status};
 
 use super::memory::metric;
 use super::redis::{Redis, Reply, encoded};
-use super::{Cluster, eventually, key, node_options};
+use super::{Cluster, eventually, key};
 
 const MIB: usize = 1 << 20;
 const LANE_MEMORY: &str = "ringdove_memory_used_bytes{part=\"lanes\"}";
@@ -18,10 +18,10 @@ const LANE_LIMIT: &str = "ringdove_memory_limit_bytes{part=\"lanes\"}";
 /// Starts nodes that divide this much memory. With `request_bytes`, clients may upload more at once
 /// than such a node would let them.
 fn start_with_memory(shards: &[u16], memory: usize, request_bytes: Option<usize>) -> Cluster {
-    let mut options = node_options();
-    options.memory = Some(memory as u64);
-    options.request_bytes = request_bytes.map(|bytes| bytes as u64);
-    Cluster::start_as(shards, tempfile::tempdir().unwrap(), None, options)
+    Cluster::start_with(shards, |config| {
+        config.memory = Some(memory as u64);
+        config.limits.request_bytes = request_bytes.map(|bytes| bytes as u64);
+    })
 }
 
 fn lanes_lost(cluster: &Cluster) -> Vec<u64> {

@@ -4,13 +4,13 @@ use std::io::Write;
 use std::sync::Barrier;
 use std::time::Duration;
 
-use ringdove_protocol::wire::{FailureCode, Level, Message};
+use ringdove_protocol::wire::{FailureCode, Level, Response};
 use serde_json::{Value, json};
 
 use super::hostile::{self, Raw};
 use super::http::Http;
 use super::redis::{Redis, Reply, encoded};
-use super::{Cluster, eventually, key, node_options};
+use super::{Cluster, eventually, key};
 
 const MIB: usize = 1 << 20;
 /// The client buffers of the nodes here.
@@ -19,9 +19,9 @@ const CLIENTS: usize = 12;
 
 /// A node with buffers of [`LIMIT`], whose key `big` has the returned value of 1 MiB.
 fn small_node(shards: u16) -> (Cluster, String) {
-    let mut options = node_options();
-    options.request_bytes = Some(LIMIT as u64 / u64::from(shards));
-    let cluster = Cluster::start_as(&[shards], tempfile::tempdir().unwrap(), None, options);
+    let cluster = Cluster::start_with(&[shards], |config| {
+        config.limits.request_bytes = Some(LIMIT as u64 / u64::from(shards));
+    });
     let value = "v".repeat(MIB);
     assert_eq!(Redis::to(cluster.addrs[0]).ask(&format!("SET big {value}")).text(), "OK");
     (cluster, value)
@@ -94,16 +94,18 @@ fn redis_replies_wait_for_room_and_keep_their_order() {
 #[test]
 fn native_requests_and_replies_wait_for_room() {
     let (cluster, value) = small_node(1);
-    let put = cluster.client(0).put(&key("other"), value[..MIB / 2].to_owned()).into_message();
+    let put = ringdove_protocol::wire::Request::Put(
+        cluster.client(0).put(&key("other"), value[..MIB / 2].to_owned()).into_write(),
+    );
     let put = hostile::encoded(1, put);
     burst(&cluster, |_| {
         let mut raw = Raw::connect(cluster.addrs[0]);
         raw.stream.write_all(&put).unwrap();
-        assert!(matches!(raw.frame().unwrap().message, Message::PutReply(_)));
+        assert!(matches!(raw.frame().unwrap().message, Response::PutReply(_)));
         let gets = [2, 3].map(|request| hostile::get_frame_at(request, "big", Level::Quorum));
         raw.stream.write_all(&gets.concat()).unwrap();
         for _ in gets {
-            let Message::GetReply(reply) = raw.frame().unwrap().message else { panic!("refused") };
+            let Response::GetReply(reply) = raw.frame().unwrap().message else { panic!("refused") };
             assert!(reply.values[0].1.bytes == value);
         }
     });
@@ -136,7 +138,9 @@ fn a_native_upload_that_gets_no_room_is_refused_before_it_times_out() {
         bytes if bytes >= 3 * MIB => Ok(()),
         bytes => Err(format!("{bytes} bytes are in use")),
     });
-    let put = cluster.client(0).put(&key("refused"), value.clone()).into_message();
+    let put = ringdove_protocol::wire::Request::Put(
+        cluster.client(0).put(&key("refused"), value.clone()).into_write(),
+    );
     let frames = [
         hostile::encoded(1, put.clone()),
         hostile::encoded(2, put),
@@ -154,11 +158,11 @@ fn a_native_upload_that_gets_no_room_is_refused_before_it_times_out() {
         }
         reading.join().unwrap()
     });
-    let [Message::Failure(first), Message::Failure(second), Message::GetReply(read)] = replies
+    let [Response::Failure(first), Response::Failure(second), Response::GetReply(read)] = replies
     else {
         panic!("{replies:?}")
     };
-    assert_eq!([first.code, second.code], [FailureCode::Overloaded; 2]);
+    assert_eq!([first.code(), second.code()], [FailureCode::Overloaded; 2]);
     assert!(read.values.is_empty());
     assert_eq!(disconnected(&cluster), 0);
 }
@@ -232,9 +236,9 @@ fn a_command_that_can_never_fit_is_refused_with_the_reason() {
 
 #[test]
 fn idle_connections_are_counted_and_limited_by_the_memory_of_the_node() {
-    let mut options = node_options();
-    options.memory = Some(32 * MIB as u64);
-    let cluster = Cluster::start_as(&[1], tempfile::tempdir().unwrap(), None, options);
+    let cluster = Cluster::start_with(&[1], |config| {
+        config.memory = Some(32 * MIB as u64);
+    });
     let before = used(&cluster);
     let mut clients = Vec::new();
     let mut connect = || {

@@ -40,7 +40,7 @@ impl Peer {
         });
         std::thread::spawn(move || lines.for_each(drop));
         let endpoint = [listening.unwrap()];
-        let client = rt::block_on(Client::connect(&endpoint, client_options())).unwrap();
+        let client = rt::block_on(Client::open(&endpoint, client_options(), None)).unwrap();
         Peer { child, client }
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringdove::client::{ClientError, LeaseLoss, LeaseRenewal, Level};
+use ringdove::client::{LeaseLoss, LeaseRenewal, Level, RequestError};
 use ringdove::rt;
 
 use crate::{Cluster, TIMEOUT, eventually, key};
@@ -36,7 +36,7 @@ fn no_update_by_version_is_lost_in_a_race() {
 }
 
 #[test]
-fn each_condition_decides_whether_a_write_is_applied() -> Result<(), ClientError> {
+fn each_condition_decides_whether_a_write_is_applied() -> Result<(), RequestError> {
     let (cluster, key) = (Cluster::start(&[1; 3]), key("name"));
     let client = cluster.client(0);
     rt::block_on(async {
@@ -60,7 +60,7 @@ fn each_condition_decides_whether_a_write_is_applied() -> Result<(), ClientError
 }
 
 #[test]
-fn a_lease_has_one_holder_and_its_fencing_numbers_grow() -> Result<(), ClientError> {
+fn a_lease_has_one_holder_and_its_fencing_numbers_grow() -> Result<(), RequestError> {
     let (cluster, key) = (Cluster::start(&[1; 3]), key("leader"));
     let (ann, bob) = (cluster.client(0).lease(&key), cluster.client(1).lease(&key));
     rt::block_on(async {
@@ -84,7 +84,7 @@ fn a_lease_has_one_holder_and_its_fencing_numbers_grow() -> Result<(), ClientErr
 }
 
 #[test]
-fn a_guard_notices_that_its_lease_is_gone() -> Result<(), ClientError> {
+fn a_guard_notices_that_its_lease_is_gone() -> Result<(), RequestError> {
     let (cluster, key) = (Cluster::start(&[1; 3]), key("leader"));
     let lease = cluster.client(0).lease(&key);
     rt::block_on(async {

@@ -6,23 +6,23 @@ use std::time::Duration;
 
 use ringdove::client::Client;
 use ringdove::rt;
-use ringdove::server::{NodeConfig, StartError, SyncMode};
+use ringdove::server::{Node, NodeConfig, StartError, SyncMode};
 use ringdove_protocol::wire::{Answer, Level, Question};
 
 use super::{Cluster, eventually, free_addr, get, key, put, values};
 use crate::start_node;
 use crate::tools::client_options;
-use crate::try_start;
+use crate::tools::node_config;
 
 #[test]
 fn a_directory_is_used_by_one_node_and_keeps_its_shards() {
     let mut cluster = Cluster::start(&[2]);
     let config = NodeConfig { listen: free_addr(), ..cluster.config(0) };
-    let refused = try_start(config.clone());
+    let refused = Node::start(config.clone());
     assert!(matches!(refused, Err(StartError::Directory(_))), "{refused:?}");
     assert!(refused.unwrap_err().to_string().contains("in use by another process"));
     cluster.nodes[0].take().unwrap().stop();
-    let other = try_start(NodeConfig { shards: Some(4), ..config.clone() });
+    let other = Node::start(NodeConfig { shards: Some(4), ..config.clone() });
     assert!(matches!(other, Err(StartError::Shards { wanted: 4, has: 2 })), "{other:?}");
     start_node(NodeConfig { shards: None, ..config }).stop();
 }
@@ -43,21 +43,21 @@ fn a_start_that_fails_leaves_nothing_behind() {
         listen: taken.local_addr().unwrap(),
         pages: Some(pages.clone()),
         copies: 1,
-        ..NodeConfig::new(data)
+        ..node_config(data)
     };
     for data in [home.path().join("new/n1"), used.clone()] {
-        let refused = try_start(config(&data));
+        let refused = Node::start(config(&data));
         assert!(matches!(refused, Err(StartError::Listen { .. })), "{refused:?}");
     }
     let wrong = NodeConfig { listen: free_addr(), copies: 0, ..config(&home.path().join("new")) };
-    assert!(matches!(try_start(wrong), Err(StartError::Config(_))));
+    assert!(matches!(Node::start(wrong), Err(StartError::Config(_))));
     assert!(!home.path().join("new").exists() && names(&pages).is_empty());
     assert_eq!(names(&used), ["lock"]);
     // A directory with data stays as it is.
     let config = |listen| NodeConfig { listen, ..config(&used) };
     start_node(config(free_addr())).stop();
     let before = names(&used);
-    assert!(try_start(config(taken.local_addr().unwrap())).is_err());
+    assert!(Node::start(config(taken.local_addr().unwrap())).is_err());
     assert_eq!((names(&used), before.len()), (before.clone(), 5), "{before:?}");
 }
 
@@ -67,11 +67,10 @@ fn acknowledgements_wait_for_the_disk_only_where_they_are_told_to() {
         let directory = tempfile::tempdir().unwrap();
         let listen = free_addr();
         let pages = Some(directory.path().to_owned());
-        let config =
-            NodeConfig { listen, sync, pages, ..NodeConfig::new(directory.path().join("n")) };
+        let config = NodeConfig { listen, sync, pages, ..node_config(directory.path().join("n")) };
         let node = start_node(config.clone());
         let endpoint = [listen.to_string()];
-        let connected = Client::connect(&endpoint, client_options());
+        let connected = Client::open(&endpoint, client_options(), None);
         let client = rt::block_on(connected).unwrap();
         put(&client, "k", "v", Level::Quorum);
         let before = node.metrics();
@@ -86,7 +85,7 @@ fn acknowledgements_wait_for_the_disk_only_where_they_are_told_to() {
         assert_eq!(spent.syncs, if sync == SyncMode::Always { 20 } else { 0 });
         node.stop();
         let node = start_node(config);
-        let client = rt::block_on(Client::connect(&endpoint, client_options())).unwrap();
+        let client = rt::block_on(Client::open(&endpoint, client_options(), None)).unwrap();
         let got = get(&client, "k19", Level::Quorum).unwrap();
         assert_eq!(values(&got), ["v"]);
         node.stop();

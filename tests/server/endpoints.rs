@@ -7,13 +7,14 @@ use ringdove::rt::{self, block_on};
 use ringdove::server::NodeConfig;
 
 use super::{Cluster, eventually, get, key, put, values};
+use crate::tools::node_config;
 use crate::tools::{TIMEOUT, client_options, ringdove_command};
 
 #[test]
 fn clients_move_on_from_a_node_that_is_cut_off() {
     let cluster = Cluster::start(&[1, 1, 1]);
     let endpoints = Vec::from_iter(cluster.addrs.iter().map(ToString::to_string));
-    let connect = || block_on(Client::connect(&endpoints, client_options())).unwrap();
+    let connect = || block_on(Client::open(&endpoints, client_options(), None)).unwrap();
     let (writer, reader) = (connect(), connect());
     cluster.cut_off_first();
     assert_eq!(writer.node().unwrap().name, "n0");
@@ -81,14 +82,14 @@ fn clients_move_on_from_a_node_that_is_cut_off() {
 fn a_client_does_not_fail_over_to_another_cluster() {
     let [mut ours, theirs] = [(); 2].map(|()| Cluster::start(&[1]));
     let endpoints = [&ours, &theirs].map(|it| it.addrs[0].to_string());
-    let client = block_on(Client::connect(&endpoints, client_options())).unwrap();
+    let client = block_on(Client::open(&endpoints, client_options(), None)).unwrap();
     put(&client, "k", "ours", Level::One);
     ours.nodes[0].take().unwrap().stop();
     let error = get(&client, "k", Level::One).unwrap_err();
     assert!(error.to_string().contains("belongs to another cluster"), "{error}");
     // A wait for a lease ends once no endpoint can lead to its cluster.
     let dir = tempfile::tempdir().unwrap();
-    let config = NodeConfig::new(dir.path().join("node"));
+    let config = node_config(dir.path().join("node"));
     let stranger = crate::start_node(NodeConfig {
         listen: ours.addrs[0],
         shards: Some(1),
@@ -98,7 +99,7 @@ fn a_client_does_not_fail_over_to_another_cluster() {
     let lease = client.lease(&ringdove::key::Key::new("serial:default", b"job").unwrap());
     let error = block_on(lease.acquire(TIMEOUT).wait(std::time::Duration::MAX).send()).unwrap_err();
     assert!(error.to_string().contains("belongs to another cluster"), "{error}");
-    assert!(error.next().ends_with("if you mean that cluster"), "{error}");
+    assert!(error.remedy().ends_with("if you mean that cluster"), "{error}");
     stranger.stop();
     ours.start_node(0);
     ours.wait_until_whole();
@@ -182,7 +183,7 @@ fn updates_merge_siblings_and_lose_nothing_while_their_node_is_killed() {
     let delete = client.update(&list, |_| Ok(Update::Delete)).ttl(TIMEOUT);
     assert_eq!(block_on(delete.send()).unwrap().unwrap().siblings, 0);
     block_on(client.counter(&key("visits")).add(1).send()).unwrap();
-    let typed = client.with_error_type::<RequestError>();
+    let typed = client;
     let error = block_on(typed.update(&key("visits"), |_| unreachable!()).send()).unwrap_err();
     assert!(error.to_string().contains("is a counter"), "{error}");
 }

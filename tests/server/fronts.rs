@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use data_encoding::BASE64URL_NOPAD;
-use ringdove::client::{Client, ClientError};
+use ringdove::client::{Client, RequestError};
 use ringdove::key::Key;
 use ringdove::rt;
 use ringdove_protocol::wire::{FailureCode, Level};
@@ -136,7 +136,7 @@ impl Front for Native {
         };
         match rt::block_on(put.level(level).send()) {
             Ok(done) => Ok(done.siblings),
-            Err(ClientError::Refused(failure)) if failure.code == FailureCode::Refused => {
+            Err(RequestError::Refused(failure)) if failure.code() == FailureCode::Refused => {
                 Err("refused".to_owned())
             }
             Err(other) => Err(other.to_string()),
@@ -261,7 +261,7 @@ impl Front for ByRedis {
 
 fn fronts(addr: SocketAddr) -> [(&'static str, Box<dyn Front>); 3] {
     let endpoint = [addr.to_string()];
-    let native = Client::connect(&endpoint, client_options());
+    let native = Client::open(&endpoint, client_options(), None);
     let mut redis = Redis::to(addr);
     assert_eq!(redis.ask("RD.BUCKET stories").text(), "stories");
     [

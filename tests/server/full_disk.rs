@@ -3,9 +3,9 @@
 use std::io::Write;
 use std::process::Command;
 
-use ringdove::client::{Client, ClientError};
+use ringdove::client::{Client, RequestError};
 use ringdove::rt;
-use ringdove::server::{NodeConfig, back_up};
+use ringdove::server::{Node, NodeConfig, back_up};
 use ringdove_core::storage::{BackupError, lacks_room};
 use ringdove_protocol::wire::{Answer, FailureCode, Level, ProposedChange, Question, Status};
 
@@ -16,8 +16,8 @@ use super::tools::output_of;
 use super::{Cluster, eventually, free_addr, get, key, put, values};
 use crate::start_node;
 use crate::tools::client_options;
+use crate::tools::node_config;
 use crate::tools::ringdove_command;
-use crate::try_start;
 
 /// A small file system, removed on drop.
 struct SmallDisk(tempfile::TempDir);
@@ -73,10 +73,10 @@ fn a_full_disk_refuses_writes_and_takes_them_again_once_there_is_space() {
     std::fs::write(&ballast, vec![1; 4 << 20]).unwrap();
     let pages = Some(disk.0.path().to_owned());
     let (segment_bytes, shards) = (1 << 20, Some(1));
-    let config = NodeConfig { listen, segment_bytes, shards, pages, ..NodeConfig::new(data) };
+    let config = NodeConfig { listen, segment_bytes, shards, pages, ..node_config(data) };
     let node = start_node(config.clone());
     let endpoint = [listen.to_string()];
-    let client = rt::block_on(Client::connect(&endpoint, client_options())).unwrap();
+    let client = rt::block_on(Client::open(&endpoint, client_options(), None)).unwrap();
     put(&client, "first", "v", Level::Quorum);
     let (mut written, mut waits) = (0, false);
     let refused = loop {
@@ -85,15 +85,15 @@ fn a_full_disk_refuses_writes_and_takes_them_again_once_there_is_space() {
             // A write staged before the thread finds the disk full waits for space: its outcome is
             // reported as unknown, and it is there once there is space.
             Ok(_) => written += 1,
-            Err(ClientError::Unknown(_)) => (written, waits) = (written + 1, true),
-            Err(ClientError::Refused(failure)) => break failure,
+            Err(RequestError::Unknown(_)) => (written, waits) = (written + 1, true),
+            Err(RequestError::Refused(failure)) => break failure,
             Err(other) => panic!("after {written}: {other}"),
         }
         assert!(written < 200, "four megabytes hold no more");
     };
     assert!(written > 20);
-    assert_eq!(refused.code, FailureCode::DiskFull);
-    assert!(refused.message.contains("nothing was written"), "{}", refused.message);
+    assert_eq!(refused.code(), FailureCode::DiskFull);
+    assert!(refused.to_string().contains("nothing was written"), "{}", refused.to_string());
     let is_so = |health: &str, words: &str| {
         eventually("the node says how its disk is", || {
             let answer = rt::block_on(client.ask(Question::Status)).map_err(|e| e.to_string())?;
@@ -122,7 +122,7 @@ fn a_full_disk_refuses_writes_and_takes_them_again_once_there_is_space() {
     put(&client, "after", &"y".repeat(50_000), Level::Quorum);
     node.kill();
     let node = start_node(config);
-    let client = rt::block_on(Client::connect(&endpoint, client_options())).unwrap();
+    let client = rt::block_on(Client::open(&endpoint, client_options(), None)).unwrap();
     for (name, values) in [("first", 0), (last.as_str(), 1), ("after", 1)] {
         let got = get(&client, name, Level::Quorum).unwrap();
         assert_eq!(got.values.len(), values, "{name}");
@@ -257,7 +257,7 @@ fn a_load_that_a_full_disk_stops_goes_on_from_the_line_that_it_names() {
         segment_bytes: 1 << 20,
         shards: Some(1),
         pages: Some(elsewhere.path().to_owned()),
-        ..NodeConfig::new(disk.0.path().join("node"))
+        ..node_config(disk.0.path().join("node"))
     };
     let node = start_node(config);
     let file = elsewhere.path().join("lines.tsv");
@@ -285,7 +285,7 @@ fn a_load_that_a_full_disk_stops_goes_on_from_the_line_that_it_names() {
     // The node needs a few seconds to see the space.
     let rest = load(next, "20s");
     assert!(rest.status.success(), "{rest:?}");
-    let client = rt::block_on(Client::connect(&[listen.to_string()], client_options()));
+    let client = rt::block_on(Client::open(&[listen.to_string()], client_options(), None));
     let client = client.unwrap();
     for line in 1..=all {
         assert_eq!(values(&get(&client, &format!("k{line}"), Level::One).unwrap()), [&*value]);
@@ -353,11 +353,11 @@ fn a_node_starts_on_a_full_disk_and_serves_what_it_has() {
         segment_bytes: 1 << 20,
         shards: Some(1),
         pages: Some(elsewhere.path().to_owned()),
-        ..NodeConfig::new(disk.0.path().join("node"))
+        ..node_config(disk.0.path().join("node"))
     };
     let connect = || {
         let endpoint = [listen.to_string()];
-        rt::block_on(Client::connect(&endpoint, client_options())).unwrap()
+        rt::block_on(Client::open(&endpoint, client_options(), None)).unwrap()
     };
     let node = start_node(config.clone());
     put(&connect(), "before", "v", Level::Quorum);
@@ -381,7 +381,7 @@ fn a_node_starts_on_a_full_disk_and_serves_what_it_has() {
         assert_eq!(values(&get(&client, "before", Level::Quorum).unwrap()), ["v"]);
         eventually("a new value is refused", || {
             match rt::block_on(client.put(&key("new"), "too much").send()) {
-                Err(ClientError::Refused(why)) if why.code == FailureCode::DiskFull => Ok(()),
+                Err(RequestError::Refused(why)) if why.code() == FailureCode::DiskFull => Ok(()),
                 other => Err(format!("it fits into the log: {:?}", other.unwrap())),
             }
         });
@@ -394,7 +394,7 @@ fn a_node_starts_on_a_full_disk_and_serves_what_it_has() {
     }
     fill();
     let new = NodeConfig { data: disk.0.path().join("new"), listen: free_addr(), ..config };
-    let refused = try_start(new).unwrap_err().to_string();
+    let refused = Node::start(new).unwrap_err().to_string();
     assert!(refused.contains("No space left"), "{refused}");
 }
 
@@ -409,7 +409,7 @@ fn a_salvage_on_a_full_disk_loses_nothing_and_makes_room_from_older_damaged_logs
     let damaged = damage(&data);
     std::fs::write(&ballast, vec![1; 16 << 20]).unwrap_err();
     let config = NodeConfig { data: data.clone(), ..cluster.config(2) };
-    let refused = try_start(config.clone()).unwrap_err().to_string();
+    let refused = Node::start(config.clone()).unwrap_err().to_string();
     assert!(refused.contains("MiB are free") || refused.contains("No space"), "{refused}");
     assert!(std::fs::read(data.join("shard-0/00000001.seg")).unwrap() == damaged);
     assert_eq!(set_aside(&data), [""; 0]);
@@ -433,7 +433,7 @@ fn a_node_that_has_filled_its_quota_can_be_restarted_and_emptied() {
         listen,
         shards: Some(1),
         pages: Some(elsewhere.path().to_owned()),
-        ..NodeConfig::new(disk.0.path().join("node"))
+        ..node_config(disk.0.path().join("node"))
     };
     let node = start_node(config.clone());
     let value = "x".repeat(20_000);
@@ -445,7 +445,7 @@ fn a_node_that_has_filled_its_quota_can_be_restarted_and_emptied() {
         });
     let (written, error) = refused.expect("the quota fills");
     assert!(written > 500 && error.starts_with("OOM"), "after {written}: {error}");
-    let client = rt::block_on(Client::connect(&[listen.to_string()], client_options())).unwrap();
+    let client = rt::block_on(Client::open(&[listen.to_string()], client_options(), None)).unwrap();
     let free = rt::block_on(client.status()).unwrap().node_log.free;
     assert!(free < 40 << 20, "the quota does not leave {free} bytes");
     node.stop();

@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, ClientError};
+use ringdove::client::{Client, RequestError};
 use ringdove::key::Key;
 use ringdove::rt;
 use ringdove_protocol::testing::histories;
@@ -76,7 +76,7 @@ impl Worker {
             let endpoint = endpoints[rand::random_range(0..endpoints.len())];
             let endpoints = [endpoint.to_string()];
             let options = client_options();
-            match rt::block_on(Client::connect(&endpoints, options)) {
+            match rt::block_on(Client::open(&endpoints, options, None)) {
                 Ok(client) => self.use_for_a_while(&client.endpoints_only(), endpoint),
                 Err(error) => self.not_done(endpoint, "a connection", &error),
             }
@@ -105,12 +105,12 @@ impl Worker {
     }
 
     /// Records a failed request, and whether a kill explains it.
-    fn not_done(&self, endpoint: SocketAddr, what: &str, error: &ClientError) {
-        let told = matches!(error, ClientError::Refused(_) | ClientError::Invalid(_));
+    fn not_done(&self, endpoint: SocketAddr, what: &str, error: &RequestError) {
+        let told = matches!(error, RequestError::Refused(_) | RequestError::Invalid(_));
         let killed = self.shared.killed.lock().unwrap();
         // The request was forwarded to another node and lost with it, so no dot is known.
         let sent_on = match error {
-            ClientError::Unknown(unknown) => {
+            RequestError::Unknown(unknown) => {
                 unknown.reply.as_ref().is_some_and(|r| r.dot.is_none())
             }
             _ => false,
@@ -122,7 +122,7 @@ impl Worker {
         }
     }
 
-    fn request(&mut self, client: &Client) -> Result<(), (&'static str, ClientError)> {
+    fn request(&mut self, client: &Client) -> Result<(), (&'static str, RequestError)> {
         match rand::random_range(0..3) {
             0 => {
                 let number = rand::random_range(0..self.keys);
@@ -149,7 +149,7 @@ impl Worker {
         Key::new("own", format!("w{}-{number}", self.number).as_bytes()).unwrap()
     }
 
-    fn write(&mut self, client: &Client, number: usize) -> Result<(), ClientError> {
+    fn write(&mut self, client: &Client, number: usize) -> Result<(), RequestError> {
         self.next += 1;
         let (_, seen) = self.acked.get(&number).cloned().unwrap_or_default();
         let put = client.put(&self.own_key(number), self.next.to_string());
@@ -167,7 +167,7 @@ impl Worker {
     }
 
     /// A read returns the last acknowledged write, or a later one with an unknown outcome.
-    fn check(&mut self, client: &Client, number: usize) -> Result<(), ClientError> {
+    fn check(&mut self, client: &Client, number: usize) -> Result<(), RequestError> {
         let got = rt::block_on(client.get(&self.own_key(number)).level(Level::Quorum).send())?;
         let values: Vec<u64> = super::values(&got).iter().map(|v| v.parse().unwrap()).collect();
         let (acked, _) = self.acked.get(&number).cloned().unwrap_or_default();
@@ -217,8 +217,7 @@ impl Farm<'_> {
         for some in numbers.chunks(200) {
             let puts = some.iter().map(|number| {
                 let put = client.put(&old_key(*number), old_value(*number)).blind();
-                let message = put.level(Level::Quorum).into_message();
-                rt::block_on(client.start(message)).unwrap()
+                rt::block_on(put.level(Level::Quorum).start()).unwrap()
             });
             let pending: Vec<_> = puts.collect();
             pending.into_iter().for_each(|one| drop(rt::block_on(one).unwrap()));

@@ -6,7 +6,6 @@ use ringdove_protocol::wire::{Answer, HintStats, Level, Question};
 
 use super::redis::{Redis, Reply};
 use super::{Cluster, eventually, key, put};
-use crate::tools::node_options;
 
 /// The hint counters of all running nodes, as clients see them, added up.
 fn hint_stats(cluster: &Cluster) -> HintStats {
@@ -89,9 +88,9 @@ fn wait_for_three_copies(cluster: &Cluster, keys: u64) {
 #[test]
 fn optional_hints_stop_at_half_of_their_memory_and_anti_entropy_brings_the_rest() {
     const LIMIT: u64 = 60_000;
-    let mut options = node_options();
-    options.hint_bytes = Some(LIMIT);
-    let mut cluster = Cluster::start_as(&[1; 4], tempfile::tempdir().unwrap(), None, options);
+    let mut cluster = Cluster::start_with(&[1; 4], |config| {
+        config.limits.hint_bytes = Some(LIMIT);
+    });
     let client = cluster.client(0);
     (0..20).for_each(|number| put(&client, &format!("old{number}"), "v", Level::All));
     stop_last(&mut cluster);
@@ -134,7 +133,7 @@ fn hints_beyond_a_lower_limit_are_kept_and_large_ones_are_delivered_by_all_shard
     let memory: u64 = (0..3).map(|node| metric(&cluster, node, MEMORY_USED)).sum();
     assert!(kept > 0 && memory <= 400 * kept, "{kept} hints take {memory} bytes");
 
-    cluster.options.hint_bytes = Some(100);
+    cluster.common.limits.hint_bytes = Some(100);
     for node in 0..3 {
         cluster.nodes[node].take().unwrap().stop();
         cluster.start_node(node);

@@ -11,12 +11,14 @@ use ringdove::rt;
 use ringdove::server::{Limits, NodeConfig};
 use ringdove_protocol::ring::{Epoch, Token};
 use ringdove_protocol::wire::{
-    self, FailureCode, Frame, Get, Greeting, Hello, Level, Message, PeerMessage, Purpose, Refusal,
+    self, FailureCode, Frame, Get, Greeting, Hello, Level, PeerMessage, Purpose, Refusal, Request,
+    Response,
 };
 
 use super::{Cluster, TIMEOUT, eventually, free_addr, get, key, put, values};
 use crate::start_node;
 use crate::tools::client_options;
+use crate::tools::node_config;
 
 /// A client that writes raw frames.
 pub struct Raw {
@@ -59,9 +61,9 @@ impl Raw {
     }
 
     /// The next frame; `None` at the end.
-    pub fn frame(&mut self) -> Option<Frame> {
+    pub fn frame(&mut self) -> Option<Frame<Response>> {
         loop {
-            if let Some(frame) = wire::split(&mut self.read).unwrap() {
+            if let Some(frame) = Frame::split(&mut self.read).unwrap() {
                 return Some(frame);
             }
             if !self.fill() {
@@ -72,7 +74,7 @@ impl Raw {
     }
 }
 
-pub fn encoded(request: u64, message: Message) -> Vec<u8> {
+pub fn encoded(request: u64, message: impl wire::Content) -> Vec<u8> {
     // These values are wrong on purpose, because a node must ignore a client's slot, epoch and ring
     // token.
     let (token, epoch) = (Token(u64::MAX), Epoch(77));
@@ -90,17 +92,17 @@ pub fn get_frame_at(request: u64, name: &str, level: Level) -> Vec<u8> {
     let timeout_ms = TIMEOUT.as_millis() as u32;
     let get =
         Get { key: key(name), floor: bytes::Bytes::new(), level, timeout_ms, forwarded: true };
-    encoded(request, Message::Get(get))
+    encoded(request, Request::from(get))
 }
 
 fn put_frame(client: &Client, request: u64, name: &str) -> Vec<u8> {
-    encoded(request, client.put(&key(name), "v").into_message())
+    encoded(request, wire::Request::Put(client.put(&key(name), "v").into_write()))
 }
 
 #[test]
 fn an_error_that_would_quote_megabytes_of_a_request_is_cut_short() {
     let cluster = Cluster::start(&[1]);
-    let valid = encoded(9, Message::Question(wire::Question::Status));
+    let valid = encoded(9, Request::Question(wire::Question::Status));
     // The name of an unknown question, as a string of MessagePack.
     let name = vec![b'x'; 5 << 20];
     let body = [&[0xdb][..], &(name.len() as u32).to_be_bytes(), &name].concat();
@@ -108,8 +110,8 @@ fn an_error_that_would_quote_megabytes_of_a_request_is_cut_short() {
     wire::seal(wire::peek(&valid).unwrap().unwrap(), &mut frame, |out| out.extend(body)).unwrap();
     let mut raw = Raw::connect(cluster.addrs[0]);
     raw.stream.write_all(&frame).unwrap();
-    let Message::Failure(failure) = raw.frame().unwrap().message else { panic!("not refused") };
-    assert!(failure.message.contains("xxx") && failure.message.len() < 2_000);
+    let Response::Failure(failure) = raw.frame().unwrap().message else { panic!("not refused") };
+    assert!(failure.to_string().contains("xxx") && failure.to_string().len() < 2_000);
     put(&cluster.client(0), "k", "v", Level::One);
 }
 
@@ -132,7 +134,7 @@ fn a_client_that_sends_nonsense_gets_an_error_and_no_other_notices() {
     for (nonsense, words) in [
         (vec![0xff; 100], "at most"),
         (corrupt, "checksum"),
-        (encoded(9, Message::Peer(PeerMessage::Stored)), "out of place"),
+        (encoded(9, PeerMessage::Stored), "out of place"),
         (twice, "in flight"),
     ] {
         let mut raw = Raw::connect(cluster.addrs[0]);
@@ -142,14 +144,14 @@ fn a_client_that_sends_nonsense_gets_an_error_and_no_other_notices() {
         let mut failures = Vec::new();
         while let Some(frame) = raw.frame() {
             match frame.message {
-                Message::Failure(failure) => failures.push(failure),
-                Message::PutReply(_) => assert_eq!(frame.request, 9),
+                Response::Failure(failure) => failures.push(failure),
+                Response::PutReply(_) => assert_eq!(frame.request, 9),
                 other => panic!("{other:?}"),
             }
         }
         assert_eq!(failures.len(), 1, "{words}");
-        assert_eq!(failures[0].code, FailureCode::Refused);
-        assert!(failures[0].message.contains(words), "{}", failures[0].message);
+        assert_eq!(failures[0].code(), FailureCode::Refused);
+        assert!(failures[0].to_string().contains(words), "{}", failures[0].to_string());
     }
     assert_eq!(values(&get(&client, "k", Level::Quorum).unwrap()), ["v"]);
     let metrics = cluster.nodes[0].as_ref().unwrap().metrics();
@@ -171,7 +173,7 @@ fn requests_beyond_the_in_flight_limit_are_answered() {
     let mut answered = BTreeSet::new();
     while answered.len() < requests as usize {
         let frame = raw.frame().unwrap();
-        let Message::GetReply(reply) = frame.message else { panic!("{:?}", frame.message) };
+        let Response::GetReply(reply) = frame.message else { panic!("{:?}", frame.message) };
         assert_eq!(reply.values[0].1.bytes.len(), 1000);
         assert!(answered.insert(frame.request), "answered twice");
     }
@@ -192,7 +194,7 @@ fn requests_of_one_write_beyond_the_in_flight_limit_are_answered() {
     let mut answered = BTreeSet::new();
     while answered.len() < requests as usize {
         let frame = raw.frame().unwrap();
-        assert!(matches!(frame.message, Message::PutReply(_)), "{:?}", frame.message);
+        assert!(matches!(frame.message, Response::PutReply(_)), "{:?}", frame.message);
         assert!(answered.insert(frame.request), "answered twice");
     }
 }
@@ -214,8 +216,8 @@ fn a_flood_is_refused_in_part_and_each_request_has_one_reply() {
                 let frame = raw.frame().unwrap();
                 replies[frame.request as usize - 1] += 1;
                 match frame.message {
-                    Message::GetReply(reply) => assert_eq!(reply.values.len(), 1),
-                    Message::Failure(failure) if failure.code == FailureCode::Overloaded => {
+                    Response::GetReply(reply) => assert_eq!(reply.values.len(), 1),
+                    Response::Failure(failure) if failure.code() == FailureCode::Overloaded => {
                         refused.store(true, Ordering::Relaxed);
                     }
                     other => panic!("{other:?}"),
@@ -231,7 +233,7 @@ fn a_flood_is_refused_in_part_and_each_request_has_one_reply() {
     assert!(refused.into_inner());
     let mut raw = Raw::connect(addr);
     raw.stream.write_all(&get_frame(1, "k")).unwrap();
-    assert!(matches!(raw.frame().unwrap().message, Message::GetReply(_)));
+    assert!(matches!(raw.frame().unwrap().message, Response::GetReply(_)));
 }
 
 #[test]
@@ -246,7 +248,7 @@ fn many_clients_that_await_their_answers_wait_for_their_turn() {
     for raw in &mut clients {
         for _ in 0..PIPELINE {
             let message = raw.frame().unwrap().message;
-            assert!(matches!(message, Message::PutReply(_)), "{message:?}");
+            assert!(matches!(message, Response::PutReply(_)), "{message:?}");
         }
     }
 }
@@ -273,9 +275,9 @@ fn replies_for_a_client_that_does_not_read_are_bounded() {
     let (mut whole, mut refused) = (0, 0);
     for _ in 0..requests {
         match raw.frame().unwrap().message {
-            Message::GetReply(reply) => whole += reply.values.len(),
-            Message::Failure(failure) => {
-                assert_eq!(failure.code, FailureCode::Overloaded);
+            Response::GetReply(reply) => whole += reply.values.len(),
+            Response::Failure(failure) => {
+                assert_eq!(failure.code(), FailureCode::Overloaded);
                 refused += 1;
             }
             other => panic!("{other:?}"),
@@ -284,7 +286,7 @@ fn replies_for_a_client_that_does_not_read_are_bounded() {
     assert!(whole > 0 && refused > 0, "{whole} answers, {refused} refused");
     // A client that reads its replies is served again.
     raw.stream.write_all(&get_frame(1, "k")).unwrap();
-    assert!(matches!(raw.frame().unwrap().message, Message::GetReply(_)));
+    assert!(matches!(raw.frame().unwrap().message, Response::GetReply(_)));
 }
 
 #[test]
@@ -294,7 +296,7 @@ fn pipelined_reads_that_a_single_node_answers_at_once_get_backpressure() {
     let mut raw = Raw::connect(cluster.addrs[0]);
     raw.stream.write_all(&Vec::from_iter((1..=50).flat_map(|it| get_frame(it, "k")))).unwrap();
     for _ in 0..50 {
-        assert!(matches!(raw.frame().unwrap().message, Message::GetReply(_)));
+        assert!(matches!(raw.frame().unwrap().message, Response::GetReply(_)));
     }
 }
 
@@ -302,20 +304,21 @@ fn pipelined_reads_that_a_single_node_answers_at_once_get_backpressure() {
 fn halves_of_requests_take_no_more_memory_than_all_clients_may() {
     let listen = free_addr();
     let directory = tempfile::tempdir().unwrap();
-    let limits = Limits { request_bytes: 16 << 20, ..Limits::default() };
+    let limits = Limits { request_bytes: Some(16 << 20), ..Limits::default() };
     let pages = Some(directory.path().to_owned());
     let config = NodeConfig {
         listen,
         limits,
         pages,
         shards: Some(1),
-        ..NodeConfig::new(directory.path().join("n"))
+        ..node_config(directory.path().join("n"))
     };
     let node = start_node(config);
     let options = client_options();
-    let client = rt::block_on(Client::connect(&[listen.to_string()], options)).unwrap();
+    let client = rt::block_on(Client::open(&[listen.to_string()], options, None)).unwrap();
     put(&client, "k", "v", Level::Quorum);
-    let large = encoded(1, client.put(&key("large"), "v".repeat(4 << 20)).into_message());
+    let large =
+        encoded(1, wire::Request::Put(client.put(&key("large"), "v".repeat(4 << 20)).into_write()));
     let half = &large[..large.len() - 1];
     let mut halves = Vec::new();
     for _ in 0..10 {

@@ -8,7 +8,7 @@ use ringdove_protocol::wire::{Answer, KeyInfo, KeyPage, Response};
 use ringdove_resp::{Chunks, Parser, Session, Settings};
 
 use crate::free_addr;
-use crate::try_start;
+use crate::tools::node_config;
 
 #[test]
 fn a_node_starts_with_256_seeds_or_64_shards_and_not_with_more() {
@@ -21,9 +21,9 @@ fn a_node_starts_with_256_seeds_or_64_shards_and_not_with_more() {
             seeds: silent.iter().map(|it| it.local_addr().unwrap().to_string()).collect(),
             shards: Some(shards),
             pages: Some(directory.path().to_owned()),
-            ..NodeConfig::new(directory.path().join("n"))
+            ..node_config(directory.path().join("n"))
         };
-        try_start(config).map(Node::kill).map_err(|error| error.to_string())
+        Node::start(config).map(Node::kill).map_err(|error| error.to_string())
     };
     assert_eq!(start(256, 1), Ok(()));
     assert!(start(257, 1).is_err_and(|why| why.contains("at most 256")));

@@ -55,15 +55,15 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, ClientError, GetResponse};
+use ringdove::client::{Client, GetResponse, RequestError};
 use ringdove::key::Key;
 use ringdove::rt;
 use ringdove::security::{Credentials, Secrets};
-use ringdove::server::{DirectoryError, Links, Node, NodeConfig, NodeOptions, StartError};
+use ringdove::server::{DirectoryError, Links, Node, NodeConfig, StartError};
 use ringdove_protocol::wire::{Answer, FailureCode, Level, Question, Status};
 use tempfile::TempDir;
 
-use tools::{TIMEOUT, client_options, free_addr, node_options};
+use tools::{TIMEOUT, client_options, free_addr, node_config};
 
 /// Waits for the cluster to converge: repeats `ask` until it succeeds, and panics after [`TIMEOUT`].
 /// It is not for requests that must succeed at once, whose errors it would hide.
@@ -83,19 +83,10 @@ fn wait_until_serving(node: &Node) {
     eventually("the node serves", || node.is_serving().then_some(()).ok_or_else(String::new));
 }
 
-/// Starts a node once, for a test that expects an error.
-fn try_start(config: NodeConfig) -> Result<Node, StartError> {
-    Node::start_with(config, node_options())
-}
-
-fn start_node(config: NodeConfig) -> Node {
-    start_node_with(&config, &node_options())
-}
-
 /// Starts a node as soon as its port and its directory are free. A process that another test is
 /// starting holds copies of this one's descriptors until its `exec`, also those of a stopped node.
-fn start_node_with(config: &NodeConfig, options: &NodeOptions) -> Node {
-    eventually("a node starts", || match Node::start_with(config.clone(), options.clone()) {
+fn start_node(config: NodeConfig) -> Node {
+    eventually("a node starts", || match Node::start(config.clone()) {
         Err(
             held @ (StartError::Listen { .. }
             | StartError::CopyInUse { .. }
@@ -114,7 +105,8 @@ struct Cluster {
     nodes: Vec<Option<Node>>,
     /// The cluster's secret file, if it has one.
     secrets: Option<PathBuf>,
-    options: NodeOptions,
+    /// The settings that all nodes have in common.
+    common: NodeConfig,
 }
 
 impl Cluster {
@@ -123,34 +115,28 @@ impl Cluster {
         Cluster::start_in(shards, tempfile::tempdir().unwrap(), None)
     }
 
-    /// Like [`Cluster::start`], but without a protocol switch, so that the index stays in memory.
-    fn start_unswitched(shards: &[u16]) -> Self {
-        let mut options = node_options();
-        options.hold_protocol = true;
-        Cluster::start_as(shards, tempfile::tempdir().unwrap(), None, options)
-    }
-
     /// Like [`Cluster::start`], but each shard refuses requests beyond 4,096 in flight.
     fn start_with_few_requests(shards: &[u16]) -> Self {
-        let mut cluster = Cluster::start(shards);
-        cluster.nodes.iter_mut().filter_map(Option::take).for_each(Node::kill);
         let limits = ringdove::server::Limits { requests: 4_096, ..Default::default() };
-        for node in 0..shards.len() {
-            cluster.start_node_as(node, &NodeConfig { limits, ..cluster.config(node) });
-        }
-        cluster.wait_until_whole();
-        cluster
+        Cluster::start_with(shards, |config| config.limits = limits)
+    }
+
+    /// Like [`Cluster::start`], with other settings for all nodes.
+    fn start_with(shards: &[u16], change: impl FnOnce(&mut NodeConfig)) -> Self {
+        let mut common = node_config("");
+        change(&mut common);
+        Cluster::start_as(shards, tempfile::tempdir().unwrap(), None, common)
     }
 
     fn start_in(shards: &[u16], directory: TempDir, secrets: Option<PathBuf>) -> Self {
-        Cluster::start_as(shards, directory, secrets, node_options())
+        Cluster::start_as(shards, directory, secrets, node_config(""))
     }
 
     fn start_as(
         shards: &[u16],
         directory: TempDir,
         secrets: Option<PathBuf>,
-        options: NodeOptions,
+        common: NodeConfig,
     ) -> Self {
         // `RUST_LOG=debug` shows what the nodes say while a test runs.
         let _ = env_logger::builder().is_test(true).try_init();
@@ -158,7 +144,7 @@ impl Cluster {
         let mut cluster = Cluster {
             directory,
             secrets,
-            options,
+            common,
             shards: shards.to_vec(),
             links: Links::new(),
             nodes: addrs.iter().map(|_| None).collect(),
@@ -184,7 +170,8 @@ impl Cluster {
             links: self.links.clone(),
             pages: Some(self.directory.path().to_owned()),
             secret_file: self.secrets.clone(),
-            ..NodeConfig::new(self.directory.path().join(format!("n{node}")))
+            data: self.directory.path().join(format!("n{node}")),
+            ..self.common.clone()
         }
     }
 
@@ -193,7 +180,21 @@ impl Cluster {
     }
 
     fn start_node_as(&mut self, node: usize, config: &NodeConfig) {
-        self.nodes[node] = Some(start_node_with(config, &self.options));
+        self.nodes[node] = Some(start_node(config.clone()));
+    }
+
+    /// Restarts a node with so little memory for keys, and with an index that it cannot write.
+    fn restart_with_failing_index(&mut self, node: usize, key_memory: u64) {
+        self.nodes[node].take().unwrap().stop();
+        let config = NodeConfig { key_memory: Some(key_memory), ..self.config(node) };
+        self.start_node_as(node, &config);
+        for shard in 0..self.shards[node] {
+            // No file can be renamed onto a directory.
+            let manifest = config.data.join(format!("shard-{shard}/index.note"));
+            let _ = std::fs::remove_file(&manifest);
+            std::fs::create_dir(manifest).unwrap();
+        }
+        self.wait_until_whole();
     }
 
     /// Starts one more node, which joins automatically.
@@ -213,10 +214,10 @@ impl Cluster {
     fn usual_client(&self, node: usize) -> Client {
         let (endpoint, options) = ([self.addrs[node].to_string()], client_options());
         let connected = match &self.secrets {
-            None => rt::block_on(Client::connect(&endpoint, options)),
+            None => rt::block_on(Client::open(&endpoint, options, None)),
             Some(secrets) => {
                 let credentials = Credentials::from(Secrets::read(secrets).unwrap());
-                rt::block_on(Client::connect_with(&endpoint, options, credentials))
+                rt::block_on(Client::open(&endpoint, options, Some(credentials)))
             }
         };
         connected.unwrap().with_timeout_factor(tools::timeout_factor())
@@ -263,7 +264,7 @@ fn put(client: &Client, name: &str, value: &str, level: Level) {
     rt::block_on(put.send()).unwrap_or_else(|error| panic!("the put of {name}: {error}"));
 }
 
-fn get(client: &Client, name: &str, level: Level) -> Result<GetResponse, ClientError> {
+fn get(client: &Client, name: &str, level: Level) -> Result<GetResponse, RequestError> {
     rt::block_on(client.get(&key(name)).level(level).send())
 }
 
@@ -383,8 +384,8 @@ fn a_split_leaves_siblings_which_both_sides_see_once_it_heals() {
     cluster.wait_for_up(0, 1);
     cluster.wait_for_up(1, 2);
     let alone = rt::block_on(a.put(&key("cart"), "tea").level(Level::Quorum).send());
-    let refused = |error: &ClientError| match error {
-        ClientError::Refused(failure) => failure.code == FailureCode::LevelNotMet,
+    let refused = |error: &RequestError| match error {
+        RequestError::Refused(failure) => failure.code() == FailureCode::LevelNotMet,
         _ => false,
     };
     assert!(alone.as_ref().is_err_and(refused), "{alone:?}");

@@ -2,7 +2,7 @@
 //! switched protocols. Before that it is a limit: a node that reaches it reports that, and so do the
 //! other nodes.
 
-use ringdove::client::ClientError;
+use ringdove::client::RequestError;
 use ringdove::rt;
 use ringdove::server::NodeConfig;
 use ringdove_protocol::wire::{Answer, Level, Question};
@@ -90,28 +90,9 @@ fn more_values_expire_than_a_small_cache_has_room_to_list() {
 }
 
 #[test]
-fn the_index_gets_files_only_at_the_protocol_switch() {
-    let mut cluster = Cluster::start_unswitched(&[1]);
-    let shard = cluster.config(0).data.join("shard-0");
-    let has_index = || shard.join("index.note").exists();
-    let value = "v".repeat(1_000);
-    for_each_key(&mut Redis::to(cluster.addrs[0]), &format!("SET # {value}"), |_| None);
-    cluster.nodes[0].take().unwrap().stop();
-    assert!(!has_index(), "the previous release must still find the directory as it knows it");
-
-    cluster.options.hold_protocol = false;
-    start_with_small_cache(&mut cluster, 0);
-    eventually("the index is written", || has_index().then_some(()).ok_or_else(String::new));
-    for_each_key(&mut Redis::to(cluster.addrs[0]), "GET #", |_| Some(Reply::bulk(&value)));
-}
-
-#[test]
 fn every_node_names_the_one_that_takes_no_new_keys() {
-    let mut cluster = Cluster::start_unswitched(&[1, 1]);
-    cluster.nodes[1].take().unwrap().kill();
-    let config = NodeConfig { key_memory: Some(8_000), ..cluster.config(1) };
-    cluster.start_node_as(1, &config);
-    cluster.wait_until_whole();
+    let mut cluster = Cluster::start(&[1, 1]);
+    cluster.restart_with_failing_index(1, 8_000);
     let (first, second) = (cluster.client(0), cluster.client(1));
     for number in 0..150 {
         put(&first, &format!("k{number}"), "v", Level::One);
@@ -134,14 +115,18 @@ fn every_node_names_the_one_that_takes_no_new_keys() {
         "{found:?}"
     );
     let refused = rt::block_on(second.put(&key("another"), "v").level(Level::One).send());
-    let Err(ClientError::Refused(failure)) = refused else { panic!("{refused:?}") };
-    assert!(failure.lacks_key_memory() && failure.next().contains("`key-memory`"), "{failure:?}");
+    let Err(RequestError::Refused(failure)) = refused else { panic!("{refused:?}") };
+    assert!(
+        matches!(failure, ringdove::client::FailureReason::KeyMemoryFull { .. })
+            && failure.remedy().contains("`key-memory`"),
+        "{failure:?}"
+    );
 }
 
 /// Starts a cluster's only node again, with `memory` bytes.
 fn restart_with_memory(cluster: &mut Cluster, memory: u64) {
     cluster.nodes[0].take().unwrap().stop();
-    cluster.options.memory = Some(memory);
+    cluster.common.memory = Some(memory);
     cluster.start_node(0);
     cluster.wait_until_whole();
 }

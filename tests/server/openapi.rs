@@ -11,6 +11,7 @@ use super::http::Http;
 use super::tools::{installed, output_of};
 use super::{Cluster, free_addr};
 use crate::start_node;
+use crate::tools::node_config;
 
 /// Texts for each parameter of a write that has a pattern, separated by `|`. Some are valid and
 /// some are not.
@@ -77,7 +78,7 @@ fn openapi_describes_what_a_node_does() {
         listen: free_addr(),
         copies: 1,
         pages: Some(directory.path().to_owned()),
-        ..NodeConfig::new(directory.path().join("n"))
+        ..node_config(directory.path().join("n"))
     };
     let node = start_node(config);
     let settings = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/openapi");

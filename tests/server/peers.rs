@@ -59,7 +59,7 @@ impl Peer {
     pub fn client(&self) -> Client {
         let endpoint = [self.addr.to_string()];
         eventually("a node answers", || {
-            rt::block_on(Client::connect(&endpoint, client_options()))
+            rt::block_on(Client::open(&endpoint, client_options(), None))
                 .map(|client| client.endpoints_only())
                 .map_err(|error| error.to_string())
         })

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringdove::client::{BucketPolicy, Client, Level, Message, ProposedChange, Question};
+use ringdove::client::{BucketPolicy, Client, Level, ProposedChange, Question};
 use ringdove::key::Key;
 use ringdove::rt::block_on;
 
@@ -62,7 +62,7 @@ fn a_policy_gives_its_levels_to_requests_that_name_none() {
     }
     let key = key_in("carts", "k0");
     let pipelined = block_on(async { client.get(&key).start().await?.await });
-    assert!(matches!(pipelined, Ok(Message::GetReply(reply)) if reply.needed == 1));
+    assert!(matches!(pipelined, Ok(reply) if reply.needed == 1));
 
     for (line, needed) in [
         ("PUT /v1/kv/carts/h", "3"),
@@ -102,7 +102,7 @@ fn values_without_a_ttl_get_that_of_the_policy() {
     block_on(put("plain").send()).unwrap();
     block_on(put("blind").blind().send()).unwrap();
     block_on(put("named").level(Level::One).send()).unwrap();
-    block_on(client.submit(put("message").into_message())).unwrap();
+    block_on(block_on(put("pipelined").start()).unwrap()).unwrap();
     block_on(put("own").ttl(Duration::from_secs(500)).send()).unwrap();
     block_on(put("exempt").no_default_ttl().send()).unwrap();
     let written = cluster.http(0, "PUT /v1/kv/default/http", "v");
@@ -111,7 +111,7 @@ fn values_without_a_ttl_get_that_of_the_policy() {
         assert_eq!(redis.ask(line).text(), "OK");
     }
     let ttl = |name| get(&client, name, Level::One).unwrap().values[0].1.meta.ttl_ms;
-    for name in ["plain", "blind", "named", "message", "http", "set", "mset", "new"] {
+    for name in ["plain", "blind", "named", "pipelined", "http", "set", "mset", "new"] {
         assert_eq!(ttl(name), Some(3_600_000), "{name}");
     }
     assert_eq!(["own", "exempt", "old"].map(ttl), [Some(500_000), None, None]);

@@ -40,6 +40,7 @@ use ringdove_protocol::wire::{Answer, Level, Question};
 use super::{Cluster, TIMEOUT, free_addr, get, key, put, values};
 use crate::start_node;
 use crate::tools::client_options;
+use crate::tools::node_config;
 use crate::tools::output_of;
 use crate::tools::ringdove_command;
 
@@ -472,7 +473,7 @@ fn a_closed_front_says_so_in_the_language_of_the_caller() {
             listen: free_addr(),
             fronts,
             pages: Some(directory.path().to_owned()),
-            ..NodeConfig::new(directory.path().join(format!("{fronts:?}")))
+            ..node_config(directory.path().join(format!("{fronts:?}")))
         };
         start_node(config)
     };
@@ -483,7 +484,7 @@ fn a_closed_front_says_so_in_the_language_of_the_caller() {
     assert_eq!(answer.status, 403, "{answer:?}");
     let endpoint = [closed.addr().to_string()];
     let options = client_options();
-    let refused = ringdove::rt::block_on(ringdove::client::Client::connect(&endpoint, options));
+    let refused = ringdove::rt::block_on(ringdove::client::Client::open(&endpoint, options, None));
     assert!(refused.unwrap_err().to_string().contains("takes no clients of the native protocol"));
 
     let open = start(Fronts { native: false, ..Fronts::default() });

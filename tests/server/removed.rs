@@ -45,7 +45,7 @@ impl Cluster {
 
     /// Starts n2 with `--restored`, and with the flags that could keep it out.
     fn rejoin_old_node(&mut self, members: u32) {
-        self.options.replace_by_name = true;
+        self.common.replace_by_name = true;
         self.start_node_as(2, &NodeConfig { restored: true, keep_id: true, ..self.config(2) });
         self.wait_for(2, |status| status.members == members);
         self.wait_until_caught_up(2);
@@ -60,7 +60,7 @@ impl Cluster {
 fn a_node_that_was_replaced_by_name_brings_its_writes_back() {
     let mut cluster = cut_off();
     let old = cluster.nodes[2].as_ref().unwrap().id();
-    cluster.options.replace_by_name = true;
+    cluster.common.replace_by_name = true;
     cluster.shards.push(1);
     cluster.nodes.push(None);
     cluster.start_node_as(3, &NodeConfig { name: Some("n2".to_owned()), ..cluster.config(3) });

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
-use ringdove::client::{Client, ClientError, FailureCode, Level, RenewRequest, RenewResponse};
+use ringdove::client::{Client, FailureCode, Level, RenewRequest, RenewResponse, RequestError};
 use ringdove::rt;
 
 use crate::{Cluster, eventually, get, key, values};
@@ -68,7 +68,7 @@ fn results_are_the_same_through_replicas_and_other_nodes() {
         client.expire(&key, Duration::from_micros(999)),
         client.persist(&key).read_level(Level::Count(0)),
     ] {
-        assert!(matches!(rt::block_on(invalid.send()), Err(ClientError::Invalid(_))));
+        assert!(matches!(rt::block_on(invalid.send()), Err(RequestError::Invalid(_))));
     }
 }
 
@@ -125,7 +125,9 @@ fn a_renewal_on_the_small_side_of_a_split_undoes_nothing() {
     for key in names.map(key) {
         let request = alone.expire_at(&key, at(DEADLINE));
         let error = rt::block_on(request.clone().send()).unwrap_err();
-        assert!(matches!(error, ClientError::Refused(why) if why.code == FailureCode::LevelNotMet));
+        assert!(
+            matches!(error, RequestError::Refused(why) if why.code() == FailureCode::LevelNotMet)
+        );
         assert!(send(request.level(Level::One).read_level(Level::One)).is_renewed());
     }
     cluster.links.heal();

@@ -5,12 +5,12 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use ringdove::rt;
-use ringdove::server::{NodeConfig, StartError};
+use ringdove::server::{Node, NodeConfig, StartError};
 use ringdove_protocol::wire::{Answer, Finding, Level, Question};
 
 use super::{Cluster, eventually, get, put, values};
 use crate::start_node;
-use crate::try_start;
+use crate::tools::node_config;
 
 impl Cluster {
     fn kill_all(&mut self) {
@@ -28,7 +28,7 @@ impl Cluster {
     }
 
     /// Starts a node with other settings.
-    fn start_with(&mut self, node: usize, change: impl Fn(NodeConfig) -> NodeConfig) {
+    fn start_changed(&mut self, node: usize, change: impl Fn(NodeConfig) -> NodeConfig) {
         let started = start_node(change(self.config(node)));
         self.nodes[node] = Some(started);
     }
@@ -136,7 +136,7 @@ fn a_restore_detection_file_that_is_merely_old_changes_nothing() {
     for name in ["first", "second"] {
         let pages = || Some(elsewhere.clone());
         (0..3).for_each(|node| {
-            cluster.start_with(node, |config| NodeConfig { pages: pages(), ..config });
+            cluster.start_changed(node, |config| NodeConfig { pages: pages(), ..config });
         });
         cluster.wait_until_whole();
         put(&cluster.client(0), name, name, Level::All);
@@ -155,9 +155,9 @@ fn a_restore_detection_file_that_cannot_be_used_is_an_error_only_where_its_place
     let config = NodeConfig {
         pages: Some(no_place.clone()),
         listen: ([127, 0, 0, 1], 0).into(),
-        ..NodeConfig::new(cluster.directory.path().join("other"))
+        ..node_config(cluster.directory.path().join("other"))
     };
-    let refused = try_start(config.clone()).unwrap_err();
+    let refused = Node::start(config.clone()).unwrap_err();
     assert!(matches!(refused, StartError::Page { .. }), "{refused:?}");
     fs::create_dir(&no_place).unwrap();
     fs::set_permissions(&no_place, fs::Permissions::from_mode(0o700)).unwrap();

@@ -3,14 +3,13 @@
 use std::fs;
 use std::process::Command;
 
-use ringdove::client::ClientError;
+use ringdove::client::RequestError;
 use ringdove::rt;
-use ringdove::server::{NodeConfig, StartError};
+use ringdove::server::{Node, NodeConfig, StartError};
 use ringdove_protocol::wire::{Answer, FailureCode, Level, Question};
 
 use super::{Cluster, get, put, values};
 use crate::start_node;
-use crate::try_start;
 
 impl Cluster {
     pub(super) fn kill(&mut self, node: usize) {
@@ -57,8 +56,8 @@ fn a_rolled_back_node_counts_for_no_quorum_before_it_has_caught_up() {
     let client = cluster.client(1);
     for name in ["early", "late"] {
         let refused = get(&client, name, Level::Quorum).unwrap_err();
-        let ClientError::Refused(failure) = &refused else { panic!("{refused:?}") };
-        assert_eq!(failure.code, FailureCode::LevelNotMet, "{refused}");
+        let RequestError::Refused(failure) = &refused else { panic!("{refused:?}") };
+        assert_eq!(failure.code(), FailureCode::LevelNotMet, "{refused}");
     }
     assert_eq!(values(&get(&client, "early", Level::One).unwrap()), ["tea"]);
     cluster.start_node(0);
@@ -178,7 +177,7 @@ fn a_damaged_log_is_salvaged_when_that_is_asked_for_and_the_peers_bring_the_rest
     // The damage is in the body of the first batch, which later batches record as durable.
     bytes[60] ^= 1;
     fs::write(&segment, &bytes).unwrap();
-    let refused = try_start(cluster.config(2)).unwrap_err();
+    let refused = Node::start(cluster.config(2)).unwrap_err();
     assert!(matches!(refused, StartError::Store { shard: 0, .. }), "{refused:?}");
     assert!(!shard.with_extension("damaged-1").exists(), "nothing is replaced unasked");
 

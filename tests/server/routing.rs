@@ -1,6 +1,6 @@
 //! The Rust client sends requests straight to the replicas of their keys.
 
-use ringdove::client::{Client, Level, Message};
+use ringdove::client::{Client, Level};
 use ringdove::rt::block_on;
 use ringdove_protocol::wire::{ProposedChange, Question};
 
@@ -84,7 +84,7 @@ fn pipelined_writes_to_a_key_keep_their_order_while_routing_begins() {
             block_on(client.put(&key(&format!("k{number}")), format!("{round}.{step}")).start())
         };
         for pending in Vec::from_iter(writes.map(start)) {
-            assert!(matches!(block_on(pending.unwrap()), Ok(Message::PutReply(_))));
+            block_on(pending.unwrap()).unwrap();
         }
         let after = client_frames(&cluster);
         assert_all_have(&client, &format!("{round}.3"));

@@ -10,8 +10,6 @@ use ringdove_protocol::wire::{Answer, Level, Question};
 
 use super::{Cluster, eventually, free_addr, get, put, values};
 use crate::start_node;
-use crate::tools::node_options;
-use crate::try_start;
 
 /// Flips a bit in the body of a log's first batch, which later batches record as durable. Returns
 /// the damaged segment.
@@ -71,9 +69,9 @@ impl Cluster {
 fn refusal(config: NodeConfig) -> String {
     let segment = config.data.join("shard-0/00000001.seg");
     let (data, before) = (config.data.clone(), fs::read(&segment).unwrap());
-    let mut options = node_options();
-    options.replica_wait = Some(std::time::Duration::from_secs(1));
-    let refused = Node::start_with(config, options).unwrap_err();
+    let refused =
+        Node::start(NodeConfig { replica_wait: Some(std::time::Duration::from_secs(1)), ..config })
+            .unwrap_err();
     let StartError::Store { shard: 0, why: StoreError::Damaged { file, why, .. } } = refused else {
         panic!("{refused:?}")
     };
@@ -135,7 +133,7 @@ fn a_salvage_that_a_crash_interrupted_is_finished_by_the_next_start() {
     let lock = data.join("shard-1/lock");
     fs::remove_file(&lock).unwrap();
     fs::create_dir(&lock).unwrap();
-    assert!(matches!(try_start(config.clone()), Err(StartError::Directory(_))));
+    assert!(matches!(Node::start(config.clone()), Err(StartError::Directory(_))));
     fs::remove_dir(&lock).unwrap();
     assert_eq!(set_aside(&data), ["shard-0.damaged-1"]);
     // A crash between the two renames leaves this.
@@ -204,7 +202,7 @@ fn a_damaged_last_batch_of_the_only_copy_waits_for_a_person() {
     let data = alone.data(0);
     let before = fs::read(data.join("shard-0/00000001.seg")).unwrap();
     for config in [alone.config(0), rebooted.clone()] {
-        let refused = try_start(config).unwrap_err().to_string();
+        let refused = Node::start(config).unwrap_err().to_string();
         assert!(refused.contains("it was synced, as node.note says"), "{refused}");
         assert!(refused.contains("has no other replica"), "{refused}");
     }

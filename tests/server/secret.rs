@@ -13,14 +13,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, ClientError};
+use ringdove::client::{Client, RequestError};
 use ringdove::rt;
 use ringdove::security::{
     ClusterSecret, Credentials, Grant, Role, Secrets, Token, authority_pem, number_text,
 };
 use ringdove::server::{Links, Node, NodeConfig};
 use ringdove_protocol::wire::{
-    Answer, FailureCode, Greeting, Hello, Level, Message, ProposedChange, Purpose, Question,
+    Answer, FailureCode, Greeting, Hello, Level, ProposedChange, Purpose, Question,
 };
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -30,8 +30,8 @@ use tempfile::TempDir;
 use super::{Cluster, TIMEOUT, eventually, get, key, put, values};
 use crate::start_node;
 use crate::tools::client_options;
+use crate::tools::node_config;
 use crate::tools::real_deadlines;
-use crate::try_start;
 
 /// Writes a file that only this user can read.
 fn private(path: &Path, text: &str) {
@@ -57,9 +57,9 @@ fn token(secret: &ClusterSecret, role: Role, buckets: &str) -> Token {
     Token::new(secret, &Grant::new(role, buckets.parse().unwrap(), None))
 }
 
-fn connect(at: SocketAddr, token: &Token) -> Result<Client, ClientError> {
+fn connect(at: SocketAddr, token: &Token) -> Result<Client, RequestError> {
     let credentials = Credentials::from(token.clone());
-    rt::block_on(Client::connect_with(&[at.to_string()], client_options(), credentials))
+    rt::block_on(Client::open(&[at.to_string()], client_options(), Some(credentials)))
 }
 
 fn pem(label: &str, bytes: &[u8]) -> String {
@@ -137,7 +137,7 @@ fn a_node_without_the_secret_cannot_join_or_gossip() {
             seeds: seeds.clone(),
             pages: Some(directory.path().to_owned()),
             secret_file,
-            ..NodeConfig::new(directory.path().join(name))
+            ..node_config(directory.path().join(name))
         };
         start_node(config)
     });
@@ -162,7 +162,7 @@ fn a_token_makes_no_member_and_a_foreign_one_is_refused() {
     let [ours, theirs] = [(); 2].map(|()| ClusterSecret::random());
     let cluster = safe(&[1], &ours);
     let at = cluster.addrs[0];
-    let ClientError::Unreachable { tried } =
+    let RequestError::Unreachable { tried, .. } =
         connect(at, &token(&theirs, Role::Admin, "*")).unwrap_err()
     else {
         panic!("it was reached");
@@ -204,7 +204,9 @@ fn a_revoked_token_ends_open_connections() {
     let changed = rt::block_on(cluster.client(1).ask(revoke)).unwrap();
     assert!(matches!(changed, Answer::Changed(changed) if changed.changed));
     eventually("it is refused", || match get(&clients[0], "k", Level::One) {
-        Err(ClientError::Unreachable { tried }) if tried[0].why.contains("was revoked") => Ok(()),
+        Err(RequestError::Unreachable { tried, .. }) if tried[0].why.contains("was revoked") => {
+            Ok(())
+        }
         other => Err(format!("token {}: {other:?}", number_text(number))),
     });
     assert_eq!(values(&get(&clients[1], "k", Level::One).unwrap()), ["v"]);
@@ -244,11 +246,11 @@ fn a_secret_is_turned_on_and_changed_node_by_node() {
     // Open connections are closed, too, once the way in which they authenticated is no longer
     // accepted.
     let at = cluster.addrs[0].to_string();
-    let plain = rt::block_on(Client::connect(&[at], client_options())).unwrap();
+    let plain = rt::block_on(Client::open(&[at], client_options(), None)).unwrap();
     let with_old = connect(cluster.addrs[0], &token(&old, Role::Read, "*")).unwrap();
     let ends = |client: &Client| {
         eventually("an open connection ends", || match get(client, "before-0", Level::One) {
-            Err(ClientError::Unreachable { .. }) => Ok(()),
+            Err(RequestError::Unreachable { .. }) => Ok(()),
             other => Err(format!("{other:?}")),
         });
     };
@@ -316,7 +318,7 @@ fn no_request_fails_while_a_node_gives_up_an_old_secret() {
 fn with_a_file_each(secret: &ClusterSecret, lasts: [&str; 3]) -> (Cluster, [TempDir; 3]) {
     let homes = lasts.map(|_| tempfile::tempdir().unwrap());
     let mut cluster = Cluster {
-        options: Default::default(),
+        common: node_config(""),
         directory: tempfile::tempdir().unwrap(),
         addrs: homes.iter().map(|_| super::free_addr()).collect(),
         shards: vec![2, 1, 1],
@@ -420,7 +422,7 @@ fn the_wire_shows_no_key_no_value_and_no_token() {
         let (at, seen) = recorder(cluster.addrs[0]);
         let client = match is_safe {
             true => connect(at, &token(&secret, Role::Write, "*")).unwrap(),
-            false => rt::block_on(Client::connect(&[at.to_string()], client_options())).unwrap(),
+            false => rt::block_on(Client::open(&[at.to_string()], client_options(), None)).unwrap(),
         };
         put(&client, words[0], words[1], Level::One);
         assert_eq!(values(&get(&client, words[0], Level::One).unwrap()), [words[1]]);
@@ -439,13 +441,13 @@ fn a_node_that_everybody_can_use_says_so() {
     let listen = super::free_addr();
     // An address that is reserved for documentation. Without seeds the node sends nothing.
     let advertise = SocketAddr::from(([192, 0, 2, 1], listen.port()));
-    let node = try_start(NodeConfig {
+    let node = Node::start(NodeConfig {
         listen,
         advertise: Some(advertise),
         pages: Some(directory.path().to_owned()),
-        ..NodeConfig::new(directory.path().join("n"))
+        ..node_config(directory.path().join("n"))
     });
-    let client = rt::block_on(Client::connect(&[listen.to_string()], client_options()));
+    let client = rt::block_on(Client::open(&[listen.to_string()], client_options(), None));
     let Answer::Status(status) = rt::block_on(client.unwrap().ask(Question::Status)).unwrap()
     else {
         panic!("no status");
@@ -478,9 +480,9 @@ fn a_certificate_of_ones_own_is_shown_by_name_and_read_again() {
         secret_file: Some(secrets_in(directory.path(), &[&secret], "")),
         tls_cert: Some(cert.clone()),
         tls_key: Some(tls_key.clone()),
-        ..NodeConfig::new(directory.path().join("n"))
+        ..node_config(directory.path().join("n"))
     };
-    assert!(try_start(NodeConfig { tls_key: None, ..config.clone() }).is_err());
+    assert!(Node::start(NodeConfig { tls_key: None, ..config.clone() }).is_err());
     let node = start_node(config);
     let shown = |trusted: &CertificateDer<'static>| {
         let mut roots = RootCertStore::empty();
@@ -531,7 +533,7 @@ fn a_client_presents_its_token_to_the_replicas_that_it_goes_to() {
         let other = ringdove::key::Key::new("other", &[b'k', number]).unwrap();
         let refusal = rt::block_on(client.put(&other, "v").send()).unwrap_err();
         assert!(
-            matches!(&refusal, ClientError::Refused(it) if it.message.contains("token")),
+            matches!(&refusal, RequestError::Refused(it) if it.to_string().contains("token")),
             "{refusal}"
         );
     }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, ClientError, ClientOptions};
+use ringdove::client::{Client, ClientOptions, RequestError};
 use ringdove::rt;
 use ringdove::server::NodeConfig;
 use ringdove_protocol::wire::{Answer, FailureCode, Level, PartitionInfo, Question};
@@ -10,6 +10,7 @@ use ringdove_protocol::wire::{Answer, FailureCode, Level, PartitionInfo, Questio
 use super::redis::{Redis, Reply};
 use super::{Cluster, TIMEOUT, eventually, free_addr, get, key, put, values};
 use crate::start_node;
+use crate::tools::node_config;
 
 #[test]
 fn the_first_client_of_a_restarted_member_is_served() {
@@ -39,10 +40,13 @@ fn a_client_with_a_short_timeout_is_served_in_time_by_an_isolated_member() {
     cluster.start_node(1);
     let short = Duration::from_millis(500);
     let options = ClientOptions { timeout: short, connect_timeout: short, ..Default::default() };
-    let client = rt::block_on(Client::connect(&[cluster.addrs[1].to_string()], options)).unwrap();
+    let client =
+        rt::block_on(Client::open(&[cluster.addrs[1].to_string()], options, None)).unwrap();
     assert_eq!(values(&get(&client, "k", Level::One).unwrap()), ["v"]);
     match rt::block_on(client.get(&key("k")).level(Level::Quorum).send()) {
-        Err(ClientError::Refused(why)) => assert_eq!(why.code, FailureCode::LevelNotMet, "{why}"),
+        Err(RequestError::Refused(why)) => {
+            assert_eq!(why.code(), FailureCode::LevelNotMet, "{why}")
+        }
         other => panic!("{other:?}"),
     }
 }
@@ -67,7 +71,8 @@ fn a_member_that_was_down_during_a_rebalancing_serves_its_first_client() {
     cluster.start_node(2);
     // That is enough: a node waits for at most half of a client's timeout.
     let options = ClientOptions { connect_timeout: Duration::from_secs(30), ..Default::default() };
-    let client = rt::block_on(Client::connect(&[cluster.addrs[2].to_string()], options)).unwrap();
+    let client =
+        rt::block_on(Client::open(&[cluster.addrs[2].to_string()], options, None)).unwrap();
     for number in 0..20 {
         let key = key(&format!("k{number}"));
         let put = client.put(&key, "v").blind().level(Level::Quorum).strict();
@@ -82,7 +87,7 @@ fn a_node_that_says_it_serves_takes_the_next_request() {
     for _ in 0..20 {
         let directory = tempfile::tempdir().unwrap();
         let (data, pages) = (directory.path().join("data"), Some(directory.path().to_owned()));
-        let config = NodeConfig { listen: free_addr(), pages, ..NodeConfig::new(data) };
+        let config = NodeConfig { listen: free_addr(), pages, ..node_config(data) };
         let node = start_node(config);
         let mut redis = Redis::to(node.addr());
         let until = Instant::now() + TIMEOUT;

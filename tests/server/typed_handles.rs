@@ -4,10 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringdove::client::{
-    ClientError, CommandError, DataType, FailureCode, InvalidRequest, Level, RequestError,
-    Selection,
-};
+use ringdove::client::{CommandError, DataType, InvalidRequest, Level, RequestError, Selection};
 use ringdove::rt;
 
 use crate::{Cluster, key};
@@ -16,7 +13,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 /// With five nodes, some are replicas of the key and the others forward.
 #[test]
-fn a_counter_sums_the_increments_through_all_nodes() -> Result<(), ClientError> {
+fn a_counter_sums_the_increments_through_all_nodes() -> Result<(), RequestError> {
     let cluster = Cluster::start(&[1; 5]);
     let (clients, key) = (Vec::from_iter((0..5).map(|at| cluster.client(at))), key("visits"));
     rt::block_on(async {
@@ -51,7 +48,7 @@ fn a_counter_sums_the_increments_through_all_nodes() -> Result<(), ClientError> 
 }
 
 #[test]
-fn maps_and_sets_give_what_was_written() -> Result<(), ClientError> {
+fn maps_and_sets_give_what_was_written() -> Result<(), RequestError> {
     let cluster = Cluster::start(&[1; 3]);
     let (one, other) = (cluster.client(0), cluster.client(1));
     rt::block_on(async {
@@ -78,7 +75,7 @@ fn maps_and_sets_give_what_was_written() -> Result<(), ClientError> {
 }
 
 #[test]
-fn large_collections_are_read_completely_and_in_order() -> Result<(), ClientError> {
+fn large_collections_are_read_completely_and_in_order() -> Result<(), RequestError> {
     let cluster = Cluster::start(&[1]);
     let client = cluster.client(0);
     let all = Vec::from_iter((0..5000).map(|n| (Bytes::from(format!("m{n}")), f64::from(n))));
@@ -119,16 +116,13 @@ fn large_collections_are_read_completely_and_in_order() -> Result<(), ClientErro
 #[test]
 fn a_command_that_does_not_fit_is_refused_with_its_reason() -> Result<(), RequestError> {
     let cluster = Cluster::start(&[1]);
-    let plain = cluster.client(0);
-    let (client, tags, number) = (plain.with_error_type::<RequestError>(), key("t"), key("n"));
+    let (client, tags, number) = (cluster.client(0), key("t"), key("n"));
     let refused = |error| Err(RequestError::Command(error));
     rt::block_on(async {
         client.set(&tags).add(["a"]).await?;
         let wrong_type = refused(CommandError::WrongType(DataType::Set));
         assert_eq!(client.counter(&tags).add(1).await, wrong_type);
-        let error = plain.map(&tags).count().await.unwrap_err();
-        assert!(matches!(&error, ClientError::Refused(it) if it.code == FailureCode::Refused));
-        assert_eq!(error.what(), "the key is a set");
+        assert_eq!(client.map(&tags).count().await.unwrap_err().problem(), "the key is a set");
 
         client.put(&number, "tea").await?;
         assert_eq!(client.counter(&number).add(1).await, refused(CommandError::NotAnInteger));

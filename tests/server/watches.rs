@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringdove::client::{Client, ClientError, KeyWatch, Level, Version, Versioned};
+use ringdove::client::{Client, KeyWatch, Level, RequestError, Version, Versioned};
 use ringdove::rt::{self, block_on};
 
 use crate::http::Http;
@@ -15,7 +15,7 @@ impl Cluster {
     pub fn client_of_all(&self, node: usize) -> Client {
         let mut endpoints = Vec::from_iter(self.addrs.iter().map(ToString::to_string));
         endpoints.rotate_left(node);
-        block_on(Client::connect(&endpoints, client_options())).unwrap()
+        block_on(Client::open(&endpoints, client_options(), None)).unwrap()
     }
 
     /// Waits until this many requests wait for a change in the shards of a node.
@@ -42,7 +42,7 @@ pub fn write_despite_faults(client: &Client, name: &str, number: usize) {
     eventually("a put succeeds", || {
         let put = client.put(&key, number.to_string()).level(Level::Quorum).operation(operation);
         match block_on(put.strict().send()) {
-            Err(error @ ClientError::Unknown(_)) => Err(error.to_string()),
+            Err(error @ RequestError::Unknown(_)) => Err(error.to_string()),
             ended => Ok(ended.unwrap()),
         }
     });

@@ -113,20 +113,6 @@ fn no_pattern_classifies_a_request_or_peer_message_by_default() {
 }
 
 #[test]
-fn nodes_do_not_use_the_released_enum_that_lacks_operations() {
-    let parts = ["core/shard", "resp", "http", "server"];
-    let files = parts.iter().flat_map(|part| files(&source().join(part)));
-    for file in files.filter(|file| !is_test(file)) {
-        let code = code(&file);
-        assert!(
-            !is_from_wire(&file, &code, "Message"),
-            "{}: use Request or Response",
-            file.display()
-        );
-    }
-}
-
-#[test]
 fn every_form_of_a_catch_all_is_found() {
     let enums = [("Request", variants("Request"))];
     assert_eq!(enums[0].1, ["Put", "Get", "Question", "Operation", "Cluster"]);

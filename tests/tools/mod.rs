@@ -13,7 +13,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use ringdove::client::ClientOptions;
-use ringdove::server::NodeOptions;
+use ringdove::server::NodeConfig;
 use ringdove_protocol::timeouts::TimeoutFactor;
 
 /// Multiplies the product's deadlines, so that a busy machine causes no error. No test retries a request
@@ -44,11 +44,9 @@ impl Drop for RealDeadlines {
     }
 }
 
-/// The options of a node in this process.
-pub fn node_options() -> NodeOptions {
-    let mut options = NodeOptions::default();
-    options.timeout_factor = FACTOR.get();
-    options
+/// The configuration of a node in this process.
+pub fn node_config(data: impl Into<PathBuf>) -> NodeConfig {
+    NodeConfig { timeout_factor: FACTOR.get(), ..NodeConfig::new(data) }
 }
 
 /// The factor of this test's deadlines.

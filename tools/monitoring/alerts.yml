@@ -2,8 +2,7 @@
 groups:
   - name: ringdove
     rules:
-      # Figures of a whole cluster get its ID, so that the alerts never mix two clusters, even within one job. Nodes of
-      # earlier releases export no ID; for them the labels `job` and `cluster` must do.
+      # Figures of a whole cluster get its ID, so that the alerts never mix two clusters, even within one job.
       - record: instance:ringdove_partitions:unavailable
         expr: |
           max without (replicas) (ringdove_partitions{replicas="too_few"}) * ignoring (cluster_id) group_left (cluster_id) ringdove_cluster_info

@@ -1,6 +1,6 @@
 //! The expiry of a value that is copied from a file, a directory or another value.
 //!
-//! A write carries its deadline, and for nodes of earlier releases also the TTL that is left when it is sent.
+//! A write carries its deadline, and not only the TTL that is left when it is sent.
 //!
 //! Invariant: neither waiting nor retrying moves a deadline, and a value whose deadline has passed
 //! is not sent.
@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime};
 
 use ringdove_protocol::wire::{Ttl, Write};
 
-/// Deadlines that differ by less than this count as the same. Earlier releases shift the deadline of a
-/// copy by the duration of the write, and by the skew between two clocks.
+/// Deadlines that differ by less than this count as the same. A copy that was written with a
+/// TTL has its deadline shifted by the duration of the write, and by the skew between two clocks.
 const SAME_DEADLINE_MS: u64 = 5_000;
 
 /// When a value expires.

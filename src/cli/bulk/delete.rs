@@ -35,7 +35,7 @@ impl Worker {
                     Ok(Response::ClusterAnswer(ClusterAnswer::Deleted(answer))) => {
                         (deleted, waiting) = answer.split(waiting);
                     }
-                    // The node may be of an earlier release. If it is in trouble, the workers say so.
+                    // If the node is in trouble, the workers say so.
                     _ => is_served = false,
                 }
             }

@@ -219,8 +219,7 @@ impl Summary {
         self.failed += 1;
         let more = count(got.omitted.into(), "value is", "values are");
         let message = format!(
-            "{key}: {more} missing from its line, because the key changed during the read or the node has an \
-             earlier release; export the key again, from an upgraded node"
+            "{key}: {more} missing from its line, because the key changed during the read; export the key again"
         );
         Some(("incomplete", message))
     }

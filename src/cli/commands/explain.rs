@@ -13,7 +13,7 @@ use crate::cli::output::Output;
 use crate::cli::render::{self, Remarks};
 use crate::cli::requests::past::shown_ancestry;
 use crate::cli::requests::writes::note_lookalike;
-use crate::cli::typed::{is_unsupported, note_short, origins};
+use crate::cli::typed::{note_short, origins};
 
 /// Shows the history of a key.
 pub(crate) async fn explain(
@@ -57,11 +57,11 @@ pub(crate) async fn explain(
         Err(error) if member.is_some() && error.retryable() => return Err(error.into()),
         Err(error) if member.is_some() => return Err(key_error(&key, error)),
         // The copies of plain values can be shown even if no replica can run a command.
-        Err(error) if !is_unsupported(&error) => output.note(&format!(
+        Err(error) => output.note(&format!(
             "only plain values are shown, because the key's type is unknown: {}",
             error.problem()
         )),
-        Ok(None) | Err(_) => {}
+        Ok(None) => {}
     }
     let question = Question::Explain { bucket: key.bucket().to_owned(), key: key.key().to_vec() };
     let Answer::Explain(explanation) = client.ask(question).await? else {

@@ -98,7 +98,7 @@ async fn wait_for_health(
         if let Ok(report) = &answer
             && lines.take_turn()
         {
-            ProgressLines::print(&report.status, report.placement.as_ref(), output);
+            ProgressLines::print(report.placement.as_ref(), output);
         }
         rt::sleep(POLL_INTERVAL).await;
     }

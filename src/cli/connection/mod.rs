@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
 use std::time::{Duration, Instant};
 
-use ringdove_client::{ClientError, ClientOptions, RequestError};
+use ringdove_client::{ClientOptions, RequestError};
 use ringdove_io::rt;
 use ringdove_io::security::Credentials;
 use ringdove_protocol::key::Key;
@@ -29,7 +29,7 @@ use crate::server::ProxyTimeouts;
 use crate::server::{DEFAULT_PORT, OBSERVER_NAME};
 
 /// The client that commands use. Its errors have typed reasons.
-pub(crate) type Client = ringdove_client::Client<RequestError>;
+pub(crate) type Client = ringdove_client::Client;
 
 /// The pause between two attempts to reach a cluster that does not run yet.
 const CONNECT_PAUSE: Duration = Duration::from_millis(250);
@@ -264,12 +264,6 @@ pub(crate) async fn read_error(
 pub(crate) fn availability_advice(key: &Key, error: &RequestError) -> Option<String> {
     let RequestError::Refused(reason) = error else { return None };
     reason.availability_advice(key.bucket(), "add --available to this command")
-}
-
-impl From<ClientError> for CliError {
-    fn from(error: ClientError) -> Self {
-        RequestError::from(error).into()
-    }
 }
 
 impl From<RequestError> for CliError {

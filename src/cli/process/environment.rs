@@ -11,7 +11,7 @@ pub(crate) fn variable(name: impl AsRef<OsStr>) -> Option<OsString> {
     let value = std::env::var_os(name)?;
     let last = value.as_bytes().iter().rposition(|byte| !b"\r\n".contains(byte))?;
     let trimmed = OsStr::from_bytes(&value.as_bytes()[..=last]);
-    // Earlier releases created the data directory with the line end in its name, and a node must
+    // A data directory may have been created with the line end in its name, and a node must
     // still find its data there.
     if trimmed != value && Path::new(&value).is_dir() {
         return Some(value);

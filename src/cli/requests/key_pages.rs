@@ -8,7 +8,7 @@ use std::ffi::OsString;
 
 use indicatif::{ProgressBar, ProgressStyle};
 use ringdove_client::RequestError;
-use ringdove_protocol::wire::{KeyBounds, KeyQuery, PROTOCOL_KEYS, TypedKey, TypedKeyPage};
+use ringdove_protocol::wire::{KeyBounds, KeyQuery, TypedKey, TypedKeyPage};
 
 use super::retries::{ATTEMPTS, retried};
 use crate::cli::args::{BoundArgs, KeyEncoding};
@@ -16,7 +16,6 @@ use crate::cli::connection::{Client, key_bytes};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::cli::typed::is_unsupported;
 use crate::cli::words::list;
 
 /// The most keys in a page.
@@ -67,30 +66,18 @@ pub(in crate::cli) struct KeyPages {
     for_deletion: bool,
     /// The cursor of the next page; `None` at the end.
     next: Option<String>,
-    /// Whether a page has been listed.
-    has_begun: bool,
-    /// The cursor of a sorted list that is continued in token order, or else an empty one.
-    sorted_from: String,
     /// The members that did not answer, so that keys may be missing.
     missing: BTreeSet<String>,
 }
 
 impl KeyPages {
     /// Lists a range from a cursor on, in the order that the cursor belongs to. Without a cursor that
-    /// is byte order, unless the cluster has not completed its upgrade.
+    /// is byte order.
     pub(in crate::cli) fn new(
         client: &Client,
         range: KeyRange,
         from: String,
     ) -> Result<Self, CliError> {
-        if client.node().is_some_and(|node| node.protocol < PROTOCOL_KEYS) {
-            return Err(CliError::new(
-                Exit::Error,
-                "the node is of an earlier release, which cannot list keys",
-                "nothing was done",
-                "name a newer node with --endpoint, or upgrade this one",
-            ));
-        }
         let is_sorted = from.parse::<u64>().is_err();
         if range.bounds.has_history && !is_sorted {
             return Err(CliError::usage(
@@ -103,9 +90,7 @@ impl KeyPages {
             range,
             is_sorted,
             next: Some(from),
-            has_begun: false,
             for_deletion: false,
-            sorted_from: String::new(),
             missing: BTreeSet::new(),
         })
     }
@@ -134,7 +119,7 @@ impl KeyPages {
         }
     }
 
-    /// Whether the keys come in byte order. That is certain only after the first page.
+    /// Whether the keys come in byte order.
     pub(in crate::cli) fn is_sorted(&self) -> bool {
         self.is_sorted
     }
@@ -159,28 +144,19 @@ impl KeyPages {
         self.next = (!page.next.is_empty()).then_some(page.next);
         self.missing.extend(page.missing);
         // In token order, nodes know nothing of the bounds.
-        let from = KeyBounds::first_name(&self.sorted_from).unwrap_or_default();
-        page.keys.retain(|line| self.range.bounds.has(&line.info.key) && line.info.name() >= from);
-        self.has_begun = true;
+        page.keys.retain(|line| self.range.bounds.has(&line.info.key));
         Ok(Some(page.keys))
     }
 
-    async fn ask(&mut self, mut query: KeyQuery) -> Result<TypedKeyPage, CliError> {
-        loop {
-            let bounds = self.is_sorted.then_some(&self.range.bounds);
-            let may_fall_back = self.is_sorted && !self.has_begun && !self.range.bounds.has_history;
-            let falls_back = |error: &RequestError| may_fall_back && is_unsupported(error);
-            let page = || self.client.unchecked_key_page(&query, bounds);
-            match retried(ATTEMPTS, |it| it.retryable() && !falls_back(it), page).await {
-                Err(error) if falls_back(&error) => self.is_sorted = false,
-                // Once the list is incomplete, asking around would only delay each further page.
-                Ok(page) if self.has_quorum() => {
-                    return Ok(self.client.completed_key_page(page, &query, bounds).await);
-                }
-                ended => return Ok(ended?),
-            }
-            self.sorted_from = std::mem::take(&mut query.after);
-        }
+    async fn ask(&self, query: KeyQuery) -> Result<TypedKeyPage, CliError> {
+        let bounds = self.is_sorted.then_some(&self.range.bounds);
+        let page = || self.client.unchecked_key_page(&query, bounds);
+        let page = retried(ATTEMPTS, RequestError::retryable, page).await?;
+        // Once the list is incomplete, asking around would only delay each further page.
+        Ok(match self.has_quorum() {
+            true => self.client.completed_key_page(page, &query, bounds).await,
+            false => page,
+        })
     }
 
     /// The cursor of the next page; `None` at the end of the list.

@@ -13,7 +13,6 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::history_problem;
-use crate::cli::typed::is_unsupported;
 
 /// The reason, if the history of a key could not serve a request.
 pub(in crate::cli) fn history_error(error: &RequestError) -> Option<HistoryError> {
@@ -95,9 +94,7 @@ pub(in crate::cli) async fn ancestry(
     let history = client.history(key).available();
     // A read at a higher level would repair the copies that `explain` is about, in any bucket.
     match history.clone().level(Level::One).previews(0).versions(None, 1).await {
-        Err(error)
-            if history_error(&error) == Some(HistoryError::NotKept) || is_unsupported(&error) =>
-        {
+        Err(error) if history_error(&error) == Some(HistoryError::NotKept) => {
             return Ok(None);
         }
         asked => asked?,

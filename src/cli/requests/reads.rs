@@ -39,7 +39,7 @@ pub(crate) async fn read_omitted(
         let has_news = !page.values.is_empty();
         got.values.append(&mut page.values);
         got.omitted = all.saturating_sub(got.values.len()) as u16;
-        // A node of an earlier release shows the same values again.
+        // A concurrent write may have replaced the values that were left out.
         if !has_news {
             break;
         }

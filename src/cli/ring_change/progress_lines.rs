@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use ringdove_protocol::wire::{PlacementInfo, Status, legacy};
+use ringdove_protocol::wire::PlacementInfo;
 
 use crate::cli::output::Output;
 
@@ -28,8 +28,8 @@ impl ProgressLines {
     }
 
     /// Prints to standard error what a node reports about copies.
-    pub(crate) fn print(status: &Status, placement: Option<&PlacementInfo>, output: &mut Output) {
-        let progress = legacy::progress(status, placement);
+    pub(crate) fn print(placement: Option<&PlacementInfo>, output: &mut Output) {
+        let Some(progress) = placement.and_then(|it| it.progress.as_ref()) else { return };
         let stuck = progress.stuck_copies.iter().map(String::as_str);
         for sentence in progress.summary().into_iter().chain(stuck) {
             output.say(&output.advice.complete(&format!("{sentence}\n")));

@@ -148,15 +148,16 @@ async fn follow_progress(
     let (mut all, mut drawn, mut moved) = (RemainingWork::default(), 0, false);
     let mut lines = ProgressLines::new();
     loop {
+        // A placement has the bytes that its node collected for the latest status.
         if lines.take_turn()
-            && let Ok(status) = client.status().await
+            && client.status().await.is_ok()
             && let Ok(placement) = client.placement().await
         {
             if drawn > 0 {
                 // The line takes the place of the bars, which are drawn again below it.
                 output.say(&format!("\x1b[{}A\x1b[J", std::mem::take(&mut drawn)));
             }
-            ProgressLines::print(&status, placement.as_ref(), output);
+            ProgressLines::print(placement.as_ref(), output);
         }
         // An error is not final, because the node may be restarting.
         let ring = match client.ask(Question::Ring).await {

@@ -7,7 +7,7 @@ use ringdove_protocol::wire::{ChangeSet, ProposedChange};
 use crate::cli::connection::Client;
 use crate::cli::output::Output;
 
-/// The warnings that `lost_copies` gives in its own words, also for nodes of earlier releases.
+/// The warnings that `lost_copies` gives in its own words.
 const NOTED_ANYWAY: [&str; 2] = ["few-members", "zone-without-copies"];
 
 /// The warnings of a change, or why they are not known.

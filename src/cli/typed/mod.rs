@@ -6,13 +6,11 @@ pub(crate) mod import;
 pub(crate) mod lines;
 pub(crate) mod origins;
 
-use ringdove_client::{InvalidRequest, RequestError, Terms};
+use ringdove_client::{RequestError, Terms};
 use ringdove_core::storage::TypedValue;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::DataType;
-use ringdove_protocol::wire::{
-    Command, CommandError, CommandResult, Consistency, FailureReason, ListCommand,
-};
+use ringdove_protocol::wire::{Command, CommandError, CommandResult, Consistency, ListCommand};
 
 use super::connection::Client;
 use super::output::Output;
@@ -45,15 +43,6 @@ pub(crate) async fn run<const N: usize>(
 /// The error for a result of another kind than its command gives.
 pub(crate) fn unfitting() -> RequestError {
     RequestError::Protocol("the result does not fit the command".to_owned())
-}
-
-/// Whether a request failed because the cluster has no counters and collections yet.
-pub(crate) fn is_unsupported(error: &RequestError) -> bool {
-    matches!(
-        error,
-        RequestError::Invalid(InvalidRequest::NodeTooOld { .. })
-            | RequestError::Refused(FailureReason::UpgradeIncomplete { .. })
-    )
 }
 
 /// The collections of a key. Concurrent writes of different types leave several, also beside a

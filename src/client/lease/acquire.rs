@@ -14,7 +14,7 @@ use crate::backoff::Backoff;
 use crate::request::Boxed;
 use crate::serial::unfitting;
 use crate::watch::KeyWatcher;
-use crate::{ClientError, InvalidRequest, RequestError};
+use crate::{InvalidRequest, RequestError};
 
 /// The shortest time between two attempts at a lease that stays held.
 const ATTEMPT_INTERVAL_MIN: Duration = Duration::from_millis(1);
@@ -37,7 +37,7 @@ impl<E: From<RequestError>> Lease<E> {
 /// name until its TTL ends.
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
-pub struct AcquireRequest<E = ClientError> {
+pub struct AcquireRequest<E = RequestError> {
     lease: Lease<E>,
     ttl: Duration,
     holder: String,

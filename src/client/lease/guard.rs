@@ -13,8 +13,8 @@ use ringdove_protocol::wire::{CommandError, LeaseInfo};
 use thiserror::Error;
 
 use super::{Lease, LeaseGrant, LeaseRenewal, Suspends, Term};
+use crate::RequestError;
 use crate::backoff::Backoff;
-use crate::{ClientError, RequestError};
 
 /// A renewal is due when the validity divided by this has passed.
 const RENEWAL_DIVISOR: u32 = 3;
@@ -36,7 +36,7 @@ const SUSPEND_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// protects against a pause between a check and the action that relies on it.
 #[derive(Debug)]
 #[must_use = "the lease is released when the guard is dropped"]
-pub struct LeaseGuard<E = ClientError> {
+pub struct LeaseGuard<E = RequestError> {
     lease: Lease<E>,
     fence: u64,
     validity: Arc<Validity>,

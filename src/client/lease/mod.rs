@@ -20,7 +20,7 @@ use super::invalid::LEASE_TTL_MAX;
 use super::request::whole_millis;
 use super::retry_policy::millis;
 use super::serial::{Serial, unfitting};
-use super::{Client, ClientError, InvalidRequest, RequestError};
+use super::{Client, InvalidRequest, RequestError};
 
 /// The default clock tolerance is the TTL divided by this.
 const TOLERANCE_DIVISOR: u32 = 10;
@@ -47,7 +47,7 @@ impl<E: From<RequestError>> Client<E> {
 /// # use ringdove_client::{Acquisition, Client, Key, RequestError};
 /// # use std::time::Duration;
 /// # async fn work(fence: u64) {}
-/// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
+/// # async fn example(client: Client, key: Key) -> Result<(), RequestError> {
 /// let (ttl, limit) = (Duration::from_secs(10), Duration::from_secs(60));
 /// match client.lease(&key).acquire(ttl).wait(limit).hold().await? {
 ///     Acquisition::Acquired(guard) => {
@@ -61,7 +61,7 @@ impl<E: From<RequestError>> Client<E> {
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct Lease<E = ClientError> {
+pub struct Lease<E = RequestError> {
     client: Client<E>,
     key: Key,
     timeout: Duration,

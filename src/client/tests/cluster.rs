@@ -2,6 +2,7 @@
 //!
 //! All keys are in one partition, and every node but the first is a replica of it.
 
+use ringdove_protocol::wire::{Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
@@ -61,7 +62,7 @@ impl Cluster {
     }
 
     /// A client that has the first `count` nodes as its endpoints, and gives none up during a test.
-    pub(super) fn client(&self, count: usize) -> Client<RequestError> {
+    pub(super) fn client(&self, count: usize) -> Client {
         let endpoints = Vec::from_iter(self.members[..count].iter().map(|it| &it.addr));
         let patience = TEST_TIMEOUT * 10;
         let options =
@@ -96,7 +97,7 @@ impl Cluster {
     fn serve(self: Arc<Self>, at: usize, mut node: Node) {
         node.hello();
         node.greet(&Greeting::Welcome(Welcome { name: format!("n{at}"), ..welcome(true) }));
-        let (arrived, due) = mpsc::channel::<(Instant, Frame)>();
+        let (arrived, due) = mpsc::channel::<(Instant, Frame<Request>)>();
         let mut writer = node.writer();
         let cluster = Arc::clone(&self);
         thread::spawn(move || {
@@ -110,7 +111,8 @@ impl Cluster {
             }
         });
         while let Some(request) = node.next_unless_reset() {
-            if let Message::Get(Get { key, .. }) | Message::Put(Put { key, .. }) = &request.message
+            if let Request::Get(Read { get: Get { key, .. }, .. })
+            | Request::Put(Write { put: Put { key, .. }, .. }) = &request.message
             {
                 self.asked.lock().expect("not poisoned").push((at, key.clone()));
             }
@@ -120,13 +122,15 @@ impl Cluster {
         self.members[at].closed.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn answer(&self, at: usize, request: &Frame) -> Message {
+    fn answer(&self, at: usize, request: &Frame<Request>) -> Response {
         match &request.message {
-            Message::Get(_) => found(request),
-            Message::Put(_) => put_reply(Outcome::Ok),
-            Message::Question(Question::Members) => Message::Answer(Answer::Members(self.list(at))),
-            Message::Question(Question::Ring) => Message::Answer(Answer::Ring(self.ring())),
-            _ => Message::Failure(Failure::new(FailureCode::Refused, "the key is empty")),
+            Request::Get(_) => found(request),
+            Request::Put(_) => put_reply(Outcome::Ok),
+            Request::Question(Question::Members) => {
+                Response::Answer(Answer::Members(self.list(at)))
+            }
+            Request::Question(Question::Ring) => Response::Answer(Answer::Ring(self.ring())),
+            _ => Response::Failure(FailureReason::other(FailureCode::Refused, "the key is empty")),
         }
     }
 

@@ -1,23 +1,11 @@
-//! The two error types: one says what the other says, and the typed one keeps the fields.
+//! Errors keep the fields of their reasons.
 
 use super::*;
 use ringdove_protocol::wire::{RequiredRole, Response};
 
-fn open(endpoints: &[&str]) -> Result<Client<RequestError>, RequestError> {
+fn open(endpoints: &[&str]) -> Result<Client, RequestError> {
     let options = ClientOptions { connect_timeout: TEST_TIMEOUT, ..ClientOptions::default() };
     open_as(endpoints, options)
-}
-
-/// Checks that the released type answers every question as the typed error does.
-fn check_released(error: &RequestError) {
-    let released = ClientError::from(error.clone());
-    assert_eq!(released.to_string(), error.to_string());
-    assert_eq!((released.what(), released.next()), (error.problem(), &*error.remedy()));
-    assert_eq!(
-        (released.retryable(), released.may_have_applied(), released.is_locked_out()),
-        (error.retryable(), error.may_have_applied(), error.is_locked_out())
-    );
-    assert_eq!(ClientError::from(RequestError::from(released.clone())), released);
 }
 
 #[test]
@@ -38,10 +26,9 @@ fn a_refusal_keeps_its_fields() {
     block_on(async {
         let put = client.put(&key("ann"), "tea");
         assert_eq!(put.clone().await, Err(expected.clone()));
-        let pending = client.start(put.into_message()).await.expect("sent");
+        let pending = put.start().await.expect("sent");
         assert_eq!(pending.await, Err(expected.clone()));
     });
-    check_released(&expected);
     script.join().expect("the script ran");
 }
 
@@ -57,7 +44,6 @@ fn rejected_credentials_are_told_from_an_unreachable_node() {
     assert_eq!(tried.iter().map(|it| it.access_denied).collect::<Vec<_>>(), [true, false]);
     assert!(error.is_locked_out() && !error.retryable());
     assert!(error.problem().contains("(no access: it refused: a token is needed)"), "{error}");
-    check_released(&error);
     script.join().expect("the script ran");
 }
 
@@ -74,7 +60,6 @@ fn an_invalid_request_names_its_reason() {
     ] {
         let expected = RequestError::Invalid(why);
         assert_eq!(result.as_ref(), Err(&expected));
-        check_released(&expected);
     }
     drop(client);
     script.join().expect("the script ran");
@@ -86,9 +71,9 @@ fn an_unknown_outcome_blames_missing_confirmations_only_if_some_are_missing() {
         [(1, "1 of 2 required replicas or fallbacks confirmed"), (2, "was not completed in time")]
     {
         let (addr, script) = serving(move |node| {
-            let Message::PutReply(reply) = put_reply(Outcome::Unknown) else { unreachable!() };
+            let Response::PutReply(reply) = put_reply(Outcome::Unknown) else { unreachable!() };
             let request = node.request();
-            node.reply(&request, Message::PutReply(PutReply { owners, ..reply }));
+            node.reply(&request, Response::PutReply(PutReply { owners, ..reply }));
         });
         let client = open(&[&addr]).expect("connected");
         let error = block_on(client.put(&key("ann"), "tea").send()).expect_err("unknown");

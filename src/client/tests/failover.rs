@@ -1,6 +1,7 @@
 //! Which requests are sent to another node when one breaks its connection, refuses them or falls
 //! silent.
 
+use ringdove_protocol::wire::Write;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -48,8 +49,8 @@ fn a_read_under_a_broken_connection_is_asked_elsewhere() {
 fn what_a_node_that_is_not_ready_refuses_is_asked_elsewhere() {
     let not_ready = |node: &mut Node| {
         let request = node.request();
-        let failure = Failure::new(FailureCode::NotReady, "still founding");
-        node.reply(&request, Message::Failure(failure));
+        let failure = FailureReason::other(FailureCode::NotReady, "still founding");
+        node.reply(&request, Response::Failure(failure));
     };
     let (first, script) = serving(not_ready);
     let (second, other) = serving(|node| {
@@ -69,7 +70,7 @@ fn what_a_node_that_is_not_ready_refuses_is_asked_elsewhere() {
         not_ready(node);
         not_ready(node);
         let request = node.request();
-        let Message::Put(put) = &request.message else { panic!("a put") };
+        let Request::Put(Write { put, .. }) = &request.message else { panic!("a put") };
         assert!(put.timeout_ms < 60_000, "less time is left than at first");
         node.reply(&request, put_reply(Outcome::Ok));
         not_ready(node);
@@ -89,7 +90,7 @@ fn a_write_that_a_node_has_no_room_for_goes_elsewhere() {
     for code in [FailureCode::DiskFull, FailureCode::ReadOnly] {
         let full = move |node: &mut Node| {
             let request = node.request();
-            node.reply(&request, Message::Failure(Failure::new(code, "no room")));
+            node.reply(&request, Response::Failure(FailureReason::other(code, "no room")));
         };
         let (first, script) = serving(full);
         let (second, other) = serving(|node| {
@@ -138,11 +139,11 @@ fn a_read_is_not_asked_for_ever() {
     });
     let client = connect(&[&addr]).expect("connected");
     let error = block_on(client.get(&key("ann")).send()).expect_err("it breaks every time");
-    assert!(matches!(error, ClientError::Broken(_)), "{error:?}");
+    assert!(matches!(error, RequestError::Broken(_)), "{error:?}");
     assert!(error.retryable() && !error.may_have_applied());
     script.join().expect("the script ran");
     let error = block_on(client.get(&key("ann")).send()).expect_err("no node listens any more");
-    assert!(matches!(error, ClientError::Unreachable { .. }), "{error:?}");
+    assert!(matches!(error, RequestError::Unreachable { .. }), "{error:?}");
 }
 
 #[test]
@@ -180,12 +181,11 @@ fn after_a_late_answer_the_next_request_opens_another_connection() {
     let client = connect(&[&addr]).expect("connected");
     block_on(async {
         let soon = Duration::from_millis(1);
-        let get = client.get(&key("late")).timeout(soon).into_message();
-        let put = client.put(&key("late"), "tea").blind().timeout(soon).into_message();
-        let (get, put) =
-            (client.start(get).await.expect("sent"), client.start(put).await.expect("sent"));
+        let get = client.get(&key("late")).timeout(soon);
+        let put = client.put(&key("late"), "tea").blind().timeout(soon);
+        let (get, put) = (get.start().await.expect("sent"), put.start().await.expect("sent"));
         let error = get.await.expect_err("no answer");
-        assert!(matches!(error, ClientError::Timeout { .. }), "{error:?}");
+        assert!(matches!(error, RequestError::Timeout { .. }), "{error:?}");
         let unknown = unknown_of(put.await.expect_err("no answer"));
         assert!(unknown.repeatable && unknown.reply.is_none());
         let got = client.get(&key("next")).await.expect("answered");
@@ -197,7 +197,7 @@ fn after_a_late_answer_the_next_request_opens_another_connection() {
 #[test]
 fn a_silent_node_gets_no_further_requests_and_no_write_is_sent_twice() {
     let (first, script) = serving(|node| {
-        let Message::Put(put) = node.request().message else { panic!("a put") };
+        let Request::Put(Write { put, .. }) = node.request().message else { panic!("a put") };
         assert_eq!(put.operation, 1);
         // This node never answers.
         assert!(node.raw().is_none(), "a second request");
@@ -205,7 +205,7 @@ fn a_silent_node_gets_no_further_requests_and_no_write_is_sent_twice() {
     let (second, other) = serving(|node| {
         for operation in 2..5 {
             let request = node.request();
-            let Message::Put(put) = &request.message else { panic!("a put") };
+            let Request::Put(Write { put, .. }) = &request.message else { panic!("a put") };
             assert_eq!(put.operation, operation);
             node.reply(&request, put_reply(Outcome::Ok));
         }

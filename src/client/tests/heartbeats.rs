@@ -11,14 +11,17 @@ fn watching(endpoints: &[&str]) -> Client {
     connect_as(endpoints, ClientOptions::default()).expect("connected")
 }
 
-/// Answers a heartbeat as every release does.
-fn answer_heartbeat(node: &mut Node, heartbeat: &Frame) {
+/// Answers a heartbeat as a node does.
+fn answer_heartbeat(node: &mut Node, heartbeat: &Frame<Request>) {
     assert_eq!(heartbeat.request, HEARTBEAT_ID, "{heartbeat:?}");
-    node.reply(heartbeat, Message::Failure(Failure::new(FailureCode::Refused, "the key is empty")));
+    node.reply(
+        heartbeat,
+        Response::Failure(FailureReason::other(FailureCode::Refused, "the key is empty")),
+    );
 }
 
 /// The next request other than a heartbeat.
-fn next_request(node: &mut Node) -> Option<Frame> {
+fn next_request(node: &mut Node) -> Option<Frame<Request>> {
     loop {
         match node.next()? {
             heartbeat if heartbeat.request == HEARTBEAT_ID => answer_heartbeat(node, &heartbeat),
@@ -67,7 +70,7 @@ fn a_write_that_waits_for_a_heartbeat_is_sent_once_that_is_answered() {
     let client = connect_as(&[&first, &unused_endpoint()], options).expect("connected");
     told.recv_timeout(TEST_TIMEOUT).expect("a heartbeat");
     block_on(async {
-        let mut sending = pin!(client.start(client.put(&key("ann"), "tea").into_message()));
+        let mut sending = pin!(client.put(&key("ann"), "tea").start());
         assert!(future::poll_once(sending.as_mut()).await.is_none(), "it is held back");
         held.send(()).expect("the script waits");
         sending.await.expect("sent").await.expect("written at the same node");

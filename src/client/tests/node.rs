@@ -78,30 +78,30 @@ impl Node {
     }
 
     /// The next request.
-    pub(super) fn request(&mut self) -> Frame {
+    pub(super) fn request(&mut self) -> Frame<Request> {
         self.next().expect("a request")
     }
 
     /// The next request; `None` once the client has closed the connection.
-    pub(super) fn next(&mut self) -> Option<Frame> {
+    pub(super) fn next(&mut self) -> Option<Frame<Request>> {
         let (header, body) = self.raw()?;
-        Some(wire::decode(header, body).expect("a message"))
+        Some(Frame::decode(header, &body).expect("a message"))
     }
 
     /// Like [`Node::next`], for a client that may close the connection with answers outstanding.
-    pub(super) fn next_unless_reset(&mut self) -> Option<Frame> {
+    pub(super) fn next_unless_reset(&mut self) -> Option<Frame<Request>> {
         let (header, body) = self.try_raw().ok()??;
-        Some(wire::decode(header, body).expect("a message"))
+        Some(Frame::decode(header, &body).expect("a message"))
     }
 
-    pub(super) fn reply(&mut self, to: &Frame, message: Message) {
+    pub(super) fn reply(&mut self, to: &Frame<Request>, message: Response) {
         assert!(self.try_reply(to, message), "the client reads");
     }
 
     /// Returns whether the connection was still open.
-    pub(super) fn try_reply(&mut self, to: &Frame, message: Message) -> bool {
+    pub(super) fn try_reply(&mut self, to: &Frame<Request>, message: Response) -> bool {
         let mut out = Vec::new();
-        let frame = Frame { request: to.request, message, ..to.clone() };
+        let frame = to.clone().map(|_| message);
         wire::encode(&frame, &mut out).expect("it fits");
         self.socket.write_all(&out).is_ok()
     }

@@ -7,9 +7,9 @@ use ringdove_protocol::ring::ClusterId;
 use super::node::wait_until;
 use super::*;
 
-/// The refusal in the words of one node. It has no typed reason, like those of earlier releases.
-fn too_few(words: &str) -> Message {
-    Message::Failure(Failure::new(FailureCode::LevelNotMet, words))
+/// The refusal in the words of one node.
+fn too_few(words: &str) -> Response {
+    Response::Failure(FailureReason::other(FailureCode::LevelNotMet, words))
 }
 
 /// A node that accepts one connection, and answers all its requests. Joining it checks their
@@ -17,7 +17,7 @@ fn too_few(words: &str) -> Message {
 fn answering(
     name: &'static str,
     requests: usize,
-    answer: impl Fn(&Frame) -> Message + Send + 'static,
+    answer: impl Fn(&Frame<Request>) -> Response + Send + 'static,
 ) -> (String, JoinHandle<()>) {
     node(move |listener| {
         let mut node = Node::accept(&listener);
@@ -83,7 +83,10 @@ fn what_all_nodes_refuse_is_asked_once_at_each_and_the_client_stays() {
     let client = connect(&[&first, &second, &unused_endpoint(), &third]).expect("connected");
     for _ in 0..WRITES {
         let error = block_on(client.put(&key("k"), "tea").send()).expect_err("all refuse");
-        assert!(matches!(&error, ClientError::Refused(why) if why.message == "ann"), "{error:?}");
+        assert!(
+            matches!(&error, RequestError::Refused(why) if why.to_string() == "ann"),
+            "{error:?}"
+        );
         assert_eq!(node_name(&client), "ann");
     }
     finish(client, [ann, bob, cyd]);
@@ -110,7 +113,7 @@ fn a_refused_request_is_not_sent_to_another_cluster() {
     });
     let client = connect(&[&first, &second]).expect("connected");
     let error = block_on(client.put(&key("k"), "tea").send()).expect_err("the refusal stands");
-    assert!(matches!(error, ClientError::Refused(_)), "{error:?}");
+    assert!(matches!(error, RequestError::Refused(_)), "{error:?}");
     finish(client, [cut_off, foreign]);
 }
 
@@ -119,8 +122,7 @@ fn a_started_request_is_not_retried_but_later_ones_go_to_another_node() {
     let (first, cut_off) = answering("ann", 1, |_| too_few("cut off"));
     let (second, serves) = answering("bob", 1, found);
     let client = connect(&[&first, &second]).expect("connected");
-    let read =
-        || block_on(async { client.start(client.get(&key("k")).into_message()).await?.await });
+    let read = || block_on(async { client.get(&key("k")).start().await?.await });
     read().expect_err("refused");
     wait_until("the client moves on", || node_name(&client) == "bob");
     read().expect("read at bob");

@@ -1,14 +1,17 @@
 //! Requests that are retried for a time, and updates.
 
 use super::*;
+use ringdove_protocol::wire::Write;
 
-fn refusal(code: FailureCode) -> Message {
-    Message::Failure(Failure::new(code, "not now"))
+fn refusal(code: FailureCode) -> Response {
+    Response::Failure(FailureReason::other(code, "not now"))
 }
 
-fn next_put(node: &mut Node) -> (Frame, Put) {
+fn next_put(node: &mut Node) -> (Frame<Request>, Put) {
     let request = node.request();
-    let Message::Put(put) = request.message.clone() else { panic!("a put, not {request:?}") };
+    let Request::Put(Write { put, .. }) = request.message.clone() else {
+        panic!("a put, not {request:?}")
+    };
     (request, put)
 }
 
@@ -60,7 +63,7 @@ fn an_overwrite_with_an_unknown_outcome_is_not_repeated_and_retries_end_with_the
         let (request, _) = next_put(node);
         node.reply(&request, put_reply(Outcome::Unknown));
         while let Some(request) = node.next() {
-            assert!(matches!(request.message, Message::Get(_)), "{request:?}");
+            assert!(matches!(request.message, Request::Get(_)), "{request:?}");
             node.reply(&request, refusal(FailureCode::Overloaded));
         }
     });
@@ -69,7 +72,7 @@ fn an_overwrite_with_an_unknown_outcome_is_not_repeated_and_retries_end_with_the
     assert!(!unknown_of(block_on(write.into_future()).expect_err("unknown")).repeatable);
     let read = client.get(&key("k")).retry_for(Duration::from_millis(100));
     let error = block_on(read.into_future()).expect_err("it stays overloaded");
-    assert!(matches!(error, ClientError::Refused(why) if why.code == FailureCode::Overloaded));
+    assert!(matches!(error, RequestError::Refused(why) if why.code() == FailureCode::Overloaded));
     drop(client);
     script.join().expect("the script ran");
 }

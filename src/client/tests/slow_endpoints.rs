@@ -8,13 +8,13 @@ use super::*;
 const SLOW: Plan = Plan { zone: "east", delay: Duration::from_millis(700) };
 const FAST: Plan = Plan { zone: "east", delay: Duration::ZERO };
 
-fn endpoint_of(client: &Client<RequestError>) -> String {
+fn endpoint_of(client: &Client) -> String {
     client.node().expect("connected").name
 }
 
 /// Writes until a condition holds, and asserts that each write was sent once. The level keeps the
 /// writes from being timed as regular ones.
-fn write_until(cluster: &Cluster, client: &Client<RequestError>, holds: impl Fn() -> bool) {
+fn write_until(cluster: &Cluster, client: &Client, holds: impl Fn() -> bool) {
     let deadline = Instant::now() + TEST_TIMEOUT;
     for number in (0..).take_while(|_| !holds()) {
         assert!(Instant::now() < deadline, "not within a minute");

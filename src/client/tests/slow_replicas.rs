@@ -8,11 +8,9 @@ use super::*;
 
 const NODES: usize = 3;
 
-type Started = Pending<RequestError>;
-
 /// A client that routes to two replicas, and all nodes paused. Its endpoint is so slow that no load on
 /// the test's machine makes it the better choice.
-fn routed_and_paused() -> (Arc<Cluster>, Client<RequestError>) {
+fn routed_and_paused() -> (Arc<Cluster>, Client) {
     let endpoint = Plan { delay: Duration::from_secs(1), ..Plan::default() };
     let cluster = Cluster::start(&[endpoint, Plan::default(), Plan::default()]);
     let client = cluster.client(1);
@@ -28,24 +26,24 @@ fn routed_and_paused() -> (Arc<Cluster>, Client<RequestError>) {
     (cluster, client)
 }
 
-fn write(client: &Client<RequestError>, name: &str) -> Started {
+fn write(client: &Client, name: &str) -> Pending<PutResponse> {
     block_on(client.put(&key(name), "tea").start()).expect("sent")
 }
 
-fn read(client: &Client<RequestError>, name: &str) -> Started {
+fn read(client: &Client, name: &str) -> Pending<GetResponse> {
     block_on(client.get(&key(name)).start()).expect("sent")
 }
 
-fn finish(started: Started) {
+fn finish<T>(started: Pending<T>) {
     block_on(started).expect("answered");
 }
 
 /// Writes new keys until one goes to another node than `stuck`. Returns those writes with their keys.
 fn write_until_passed_over(
     cluster: &Cluster,
-    client: &Client<RequestError>,
+    client: &Client,
     stuck: usize,
-) -> Vec<(String, Started)> {
+) -> Vec<(String, Pending<PutResponse>)> {
     let mut writes = Vec::new();
     for number in 0..200 {
         let name = format!("new{number}");
@@ -61,7 +59,7 @@ fn write_until_passed_over(
 }
 
 /// Gives a read much more time than its hedge would need, and asserts that it has no answer.
-fn assert_waits(read: &mut Started) {
+fn assert_waits(read: &mut Pending<GetResponse>) {
     assert!(block_on(rt::timeout(Duration::from_millis(300), read)).is_err());
 }
 
@@ -97,7 +95,8 @@ fn new_keys_avoid_a_replica_that_withholds_a_write_and_no_write_is_sent_twice() 
     cluster.resume((0..NODES).filter(|at| *at != stuck));
     assert_waits(&mut following);
     cluster.resume([stuck]);
-    [first, second, following].into_iter().for_each(finish);
+    [first, second].into_iter().for_each(finish);
+    finish(following);
     assert_eq!(cluster.asked("ann", 3), [stuck; 3], "they keep their order");
     for (name, started) in others {
         finish(started);
@@ -120,7 +119,8 @@ fn a_read_leaves_other_reads_behind_but_a_write_does_not() {
     // A hedge of the first read could now see the write that was made after it.
     assert_waits(&mut first);
     cluster.resume([stuck]);
-    [first, written].into_iter().for_each(finish);
+    finish(first);
+    finish(written);
     let is_at_stuck = Vec::from_iter(cluster.asked("ann", 3).into_iter().map(|at| at == stuck));
     assert_eq!(is_at_stuck, [true, false, true]);
 }

@@ -2,21 +2,22 @@
 //! `shard`).
 
 use super::*;
+use ringdove_protocol::wire::Read;
 
 #[test]
 fn a_stable_write_is_one_that_every_replica_has_seen() {
     let (addr, script) = serving(|node| {
         for refused in [2, 0] {
             let request = node.request();
-            assert!(matches!(&request.message, Message::Put(Put { value: None, .. })));
+            assert!(matches!(&request.message, Request::Put(write) if write.put.value.is_none()));
             node.reply(&request, put_reply(Outcome::Ok));
             for looks in 0..=refused {
                 let request = node.request();
-                let Message::Get(get) = &request.message else { panic!("a get") };
+                let Request::Get(Read { get, .. }) = &request.message else { panic!("a get") };
                 assert_eq!((get.level, &get.floor), (Level::All, &Bytes::from_static(b"context")));
                 if looks < refused {
-                    let failure = Failure::new(FailureCode::NotYet, "one has not");
-                    node.reply(&request, Message::Failure(failure));
+                    let failure = FailureReason::other(FailureCode::NotYet, "one has not");
+                    node.reply(&request, Response::Failure(failure));
                 } else {
                     node.reply(&request, found(&request));
                 }
@@ -34,7 +35,7 @@ fn a_stable_write_is_one_that_every_replica_has_seen() {
         }
         let error =
             client.put(&key("ann"), "tea").until_stable(TEST_TIMEOUT).await.expect_err("lost");
-        assert!(matches!(error, ClientError::Unknown(_)), "{error:?}");
+        assert!(matches!(error, RequestError::Unknown(_)), "{error:?}");
     });
     script.join().expect("the script ran");
 }
@@ -47,23 +48,23 @@ fn an_overwrite_is_not_stable_beside_a_value_that_it_did_not_replace() {
             let request = node.request();
             node.reply(&request, put_reply(Outcome::Ok));
             let request = node.request();
-            let Message::GetReply(mut reply) = found(&request) else { panic!("a get's answer") };
+            let Response::GetReply(mut reply) = found(&request) else { panic!("a get's answer") };
             let meta = Meta { context: seen.clone(), ..Meta::default() };
             let other = Dot::new(dot().actor, dot().counter + 1);
             reply.values.push((other, Value { meta, bytes: Bytes::from_static(b"milk") }));
-            node.reply(&request, Message::GetReply(reply));
+            node.reply(&request, Response::GetReply(reply));
         }
         let request = node.request();
-        assert!(matches!(&request.message, Message::Question(Question::Explain { .. })));
-        let failure = Failure::new(FailureCode::Overloaded, "busy");
-        node.reply(&request, Message::Failure(failure));
+        assert!(matches!(&request.message, Request::Question(Question::Explain { .. })));
+        let failure = FailureReason::other(FailureCode::Overloaded, "busy");
+        node.reply(&request, Response::Failure(failure));
     });
     let client = connect(&[&addr]).expect("connected");
     block_on(async {
         let put = || client.put(&key("ann"), "tea").until_stable(TEST_TIMEOUT);
         put().await.expect("the other value came later");
         let error = put().await.expect_err("the other value may be older");
-        let ClientError::NotStable(unstable) = &error else { panic!("{error:?}") };
+        let RequestError::NotStable(unstable) = &error else { panic!("{error:?}") };
         assert!(unstable.why.contains("did not replace"), "{error}");
     });
     script.join().expect("the script ran");
@@ -96,12 +97,12 @@ fn replicas_that_lack_a_write_are_named_and_the_write_is_done() {
         node.reply(&request, put_reply(Outcome::Ok));
         loop {
             let request = node.request();
-            if let Message::Question(_) = &request.message {
+            if let Request::Question(_) = &request.message {
                 let answer = Answer::Explain(explanation.clone());
-                return node.reply(&request, Message::Answer(answer));
+                return node.reply(&request, Response::Answer(answer));
             }
-            let failure = Failure::new(FailureCode::LevelNotMet, "n9 is away");
-            node.reply(&request, Message::Failure(failure));
+            let failure = FailureReason::other(FailureCode::LevelNotMet, "n9 is away");
+            node.reply(&request, Response::Failure(failure));
         }
     });
     let client = connect(&[&addr]).expect("connected");
@@ -110,7 +111,7 @@ fn replicas_that_lack_a_write_are_named_and_the_write_is_done() {
     assert!(error.may_have_applied() && !error.retryable());
     let text = error.to_string();
     assert!(text.contains("the write is done") && text.contains("n8 and n9"), "{text}");
-    let ClientError::NotStable(unstable) = error else { panic!("{error:?}") };
+    let RequestError::NotStable(unstable) = error else { panic!("{error:?}") };
     assert_eq!(unstable.lacking, ["n8", "n9"]);
     assert_eq!((unstable.done.outcome, unstable.done.dot), (Outcome::Ok, Some(dot())));
     script.join().expect("the script ran");

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{CommandRequest, Handle, results};
-use crate::{ClientError, RequestError};
+use crate::RequestError;
 use ringdove_protocol::types::{Contribution, DataType};
 use ringdove_protocol::wire::{Command, Increment};
 
@@ -13,7 +13,7 @@ use ringdove_protocol::wire::{Command, Increment};
 /// ```no_run
 /// # use ringdove_client::{Client, Key, RequestError};
 /// # use std::time::Duration;
-/// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
+/// # async fn example(client: Client, key: Key) -> Result<(), RequestError> {
 /// let requests = client.counter(&key);
 /// let so_far = requests.add(1).await?;
 /// requests.expire_if_no_ttl(Duration::from_secs(60)).await?;
@@ -28,7 +28,7 @@ use ringdove_protocol::wire::{Command, Increment};
 /// [`Client::get`](crate::Client::get) reads it as decimal text, and
 /// [`Client::put`](crate::Client::put) sets it.
 #[derive(Debug, Clone)]
-pub struct Counter<'a, E = ClientError>(pub(super) Handle<'a, E>);
+pub struct Counter<'a, E = RequestError>(pub(super) Handle<'a, E>);
 
 impl<'a, E: From<RequestError>> Counter<'a, E> {
     /// Adds an amount, which may be negative, and gives the sum. A missing key counts as 0.

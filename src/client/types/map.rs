@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{CommandRequest, Handle, Page, name, names, results};
-use crate::{ClientError, RequestError};
+use crate::RequestError;
 use ringdove_protocol::types::{Content, Contribution, DataType};
 use ringdove_protocol::wire::{Command, CommandResult, Increment};
 
@@ -12,7 +12,7 @@ use ringdove_protocol::wire::{Command, CommandResult, Increment};
 ///
 /// ```no_run
 /// # use ringdove_client::{Client, Key, Level, RequestError};
-/// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
+/// # async fn example(client: Client, key: Key) -> Result<(), RequestError> {
 /// let cart = client.map(&key);
 /// cart.set("note", "ring twice").level(Level::All).await?;
 /// cart.increment("tea", 2).await?;
@@ -23,7 +23,7 @@ use ringdove_protocol::wire::{Command, CommandResult, Increment};
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct Map<'a, E = ClientError>(pub(super) Handle<'a, E>);
+pub struct Map<'a, E = RequestError>(pub(super) Handle<'a, E>);
 
 impl<'a, E: From<RequestError>> Map<'a, E> {
     /// Writes a field, and tells whether it is new.

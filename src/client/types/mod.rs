@@ -56,7 +56,7 @@ impl<E: From<RequestError>> Client<E> {
     ///
     /// ```no_run
     /// # use ringdove_client::{Client, Key, RequestError};
-    /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
+    /// # async fn example(client: Client, key: Key) -> Result<(), RequestError> {
     /// if let Some(about) = client.describe(&key).await? {
     ///     println!("a {} with {} members", about.data_type, about.members);
     /// }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::results::{Decode, append};
 use crate::request::Boxed;
 use crate::retry_policy::millis;
-use crate::{Client, ClientError, InvalidRequest, RequestError, retry_policy};
+use crate::{Client, InvalidRequest, RequestError, retry_policy};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{
     Action, Command, CommandResult, Commands, Consistency, Level, Operation, Request, Response,
@@ -23,11 +23,9 @@ use ringdove_protocol::wire::{
 ///
 /// A write is never sent twice. If it fails with an unknown outcome, repeating an increment may
 /// count it twice.
-///
-/// A cluster refuses the request until all its nodes speak protocol 7.
 #[derive(Debug, Clone)]
 #[must_use = "it is sent when it is awaited"]
-pub struct CommandRequest<'a, T, E = ClientError> {
+pub struct CommandRequest<'a, T, E = RequestError> {
     client: &'a Client<E>,
     key: Key,
     command: Result<Command, InvalidRequest>,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{CommandRequest, Handle, Page, name, names, results};
-use crate::{ClientError, RequestError};
+use crate::RequestError;
 use ringdove_protocol::types::{Content, Contribution, DataType};
 use ringdove_protocol::wire::{Command, CommandResult};
 
@@ -12,7 +12,7 @@ use ringdove_protocol::wire::{Command, CommandResult};
 ///
 /// ```no_run
 /// # use ringdove_client::{Client, Key, RequestError};
-/// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
+/// # async fn example(client: Client, key: Key) -> Result<(), RequestError> {
 /// let tags = client.set(&key);
 /// tags.add(["green", "organic"]).await?;
 /// tags.remove(["green"]).await?;
@@ -21,7 +21,7 @@ use ringdove_protocol::wire::{Command, CommandResult};
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct Set<'a, E = ClientError>(pub(super) Handle<'a, E>);
+pub struct Set<'a, E = RequestError>(pub(super) Handle<'a, E>);
 
 impl<'a, E: From<RequestError>> Set<'a, E> {
     /// Adds members, and gives the number of new ones.
@@ -62,7 +62,7 @@ impl<'a, E: From<RequestError>> Set<'a, E> {
     ///
     /// ```no_run
     /// # use ringdove_client::{Client, Key, RequestError};
-    /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
+    /// # async fn example(client: Client, key: Key) -> Result<(), RequestError> {
     /// let mut next = Some(0);
     /// while let Some(cursor) = next {
     ///     let page = client.set(&key).scan(cursor, 100).await?;

@@ -5,7 +5,7 @@ use std::ops::{self, RangeBounds};
 use bytes::Bytes;
 
 use super::{CommandRequest, Handle, Page, name, names, results};
-use crate::{ClientError, InvalidRequest, RequestError};
+use crate::{InvalidRequest, RequestError};
 use ringdove_protocol::types::{Bound, Content, Contribution, DataType, Range, Score};
 use ringdove_protocol::wire::{Command, CommandResult, Increment};
 
@@ -14,7 +14,7 @@ use ringdove_protocol::wire::{Command, CommandResult, Increment};
 ///
 /// ```no_run
 /// # use ringdove_client::{Client, Key, RequestError, Selection};
-/// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
+/// # async fn example(client: Client, key: Key) -> Result<(), RequestError> {
 /// let board = client.sorted_set(&key);
 /// board.add([("ann", 12.0), ("bob", 7.5)]).await?;
 /// board.increment("bob", 5.0).await?;
@@ -27,7 +27,7 @@ use ringdove_protocol::wire::{Command, CommandResult, Increment};
 ///
 /// A request with a score that is NaN is not sent.
 #[derive(Debug, Clone)]
-pub struct SortedSet<'a, E = ClientError>(pub(super) Handle<'a, E>);
+pub struct SortedSet<'a, E = RequestError>(pub(super) Handle<'a, E>);
 
 /// The members that [`SortedSet::range`] reads, and their order.
 #[derive(Debug, Clone)]

@@ -8,7 +8,7 @@ use futures_lite::Stream;
 
 use super::waiter::Waiter;
 use super::{Items, Source};
-use crate::{Client, ClientError, RequestError};
+use crate::{Client, RequestError};
 use ringdove_protocol::wire::{
     CHANGES_MAX, ChangePage, ChangeQuery, ChangedKey, ClusterAnswer, ClusterRequest, FeedCursor,
     Request, Response, WAIT_MS_MAX,
@@ -24,7 +24,7 @@ impl<E: From<RequestError>> Client<E> {
     ///
     /// ```no_run
     /// # use ringdove_client::{Client, FeedEvent, RequestError};
-    /// # async fn example(client: Client<RequestError>) -> Result<(), RequestError> {
+    /// # async fn example(client: Client) -> Result<(), RequestError> {
     /// let mut feed = client.changes("carts").prefix("shop-7:").stream();
     /// while let Some(event) = feed.next().await {
     ///     let event = event?;
@@ -55,7 +55,7 @@ impl<E: From<RequestError>> Client<E> {
 /// The options of a [`Feed`].
 #[derive(Debug, Clone)]
 #[must_use = "call `stream` to follow the feed"]
-pub struct FeedRequest<'a, E = ClientError> {
+pub struct FeedRequest<'a, E = RequestError> {
     client: &'a Client<E>,
     query: ChangeQuery,
     timeout: Duration,
@@ -161,7 +161,7 @@ impl FeedEvent {
 /// answer from several members, the feed moves to an endpoint that reaches more of them.
 #[derive(Debug)]
 #[must_use = "a stream does nothing unless it is polled"]
-pub struct Feed<E = ClientError>(Items<FeedEvent, E>);
+pub struct Feed<E = RequestError>(Items<FeedEvent, E>);
 
 impl<E: From<RequestError>> Feed<E> {
     /// Waits for the next event. If this future is dropped, no event is lost.

@@ -10,7 +10,7 @@ use futures_lite::Stream;
 use super::waiter::Waiter;
 use super::{Items, Source};
 use crate::retry_policy::millis;
-use crate::{Client, ClientError, RequestError, Versioned};
+use crate::{Client, RequestError, Versioned};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{
     Action, Consistency, Level, Operation, Request, Response, Version, WAIT_MS_MAX, Watch,
@@ -21,7 +21,7 @@ impl<E: From<RequestError>> Client<E> {
     ///
     /// ```no_run
     /// # use ringdove_client::{Client, Key, RequestError};
-    /// # async fn example(client: Client<RequestError>, key: Key) -> Result<(), RequestError> {
+    /// # async fn example(client: Client, key: Key) -> Result<(), RequestError> {
     /// let mut settings = client.watch(&key).stream();
     /// while let Some(state) = settings.next().await {
     ///     match state {
@@ -47,7 +47,7 @@ impl<E: From<RequestError>> Client<E> {
 /// The options of a [`KeyWatch`].
 #[derive(Debug, Clone)]
 #[must_use = "call `stream` to watch the key"]
-pub struct WatchRequest<'a, E = ClientError> {
+pub struct WatchRequest<'a, E = RequestError> {
     client: &'a Client<E>,
     key: Key,
     watch: Watch,
@@ -125,7 +125,7 @@ impl<E: From<RequestError>> WatchRequest<'_, E> {
 /// Streams have connections of their own, one for every 240, so they hold up no other request.
 #[derive(Debug)]
 #[must_use = "a stream does nothing unless it is polled"]
-pub struct KeyWatch<E = ClientError>(Items<Versioned, E>);
+pub struct KeyWatch<E = RequestError>(Items<Versioned, E>);
 
 impl<E: From<RequestError>> KeyWatch<E> {
     /// Waits for the next state. If this future is dropped, no state is lost.

@@ -17,7 +17,7 @@ const IDLE_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// A client for one wait at a time.
 #[derive(Debug)]
 pub(super) struct Waiter {
-    pub(super) client: Client<RequestError>,
+    pub(super) client: Client,
     reservation: Reservation,
     /// Whether the last request has failed.
     is_failing: bool,

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use ringdove_protocol::ring::{MemberNumber, NodeId};
 use ringdove_protocol::wire::datagram::{FoundingStage, Hello, Sighting, SoughtMember};
-use ringdove_protocol::wire::gossip::MemberState;
 
 use super::{Core, Phase};
 use crate::event::{Effect, Now};
@@ -62,18 +61,12 @@ impl DownPoll {
             return;
         }
         let mut polls = self.missed_by.iter_mut();
-        let Some((member, missed_by)) = polls.find(|(it, _)| round_of(**it) == hello.round) else {
+        let Some((_, missed_by)) = polls.find(|(it, _)| round_of(**it) == hello.round) else {
             return;
         };
         let misses = match hello.sighting {
             Some(Sighting::Down { for_ms }) => Duration::from_millis(for_ms) >= MISSING_AFTER,
-            Some(Sighting::Up { .. } | Sighting::Absent) => false,
-            // The first releases report no sighting. But if such a member reached the one in
-            // question, its gossip would have brought the claim that it is alive.
-            None => {
-                let claimed = members.others.get(member).and_then(|known| known.state());
-                claimed.is_none_or(|state| state > MemberState::Suspect)
-            }
+            Some(Sighting::Up { .. } | Sighting::Absent) | None => false,
         };
         if misses {
             missed_by.insert(sender, now);

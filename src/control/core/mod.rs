@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
-use ringdove_protocol::ring::{MemberNumber, NodeId, Ring};
+use ringdove_protocol::ring::{MemberNumber, NodeId, Ring, protocol_of_peers};
 use ringdove_protocol::timeouts::TimeoutFactor;
 use ringdove_protocol::wire::RecoveryState;
 use ringdove_protocol::wire::control::ControlMessage;
@@ -243,11 +243,10 @@ impl Core {
         }
     }
 
-    /// The protocol that this node's cluster has switched to, as far as this node knows or
-    /// remembers; 0 if it has not.
+    /// The protocol that this node's peers must speak, by the ring that it has or remembers.
     pub(crate) fn protocol(&self) -> u16 {
         let remembered = || self.me.state.former.as_ref()?.ring.as_ref();
-        self.register.ring().map(Arc::as_ref).or_else(remembered).map_or(0, |ring| ring.protocol)
+        protocol_of_peers(self.register.ring().map(Arc::as_ref).or_else(remembered))
     }
 
     /// Whether the periodic check of the ring is due. If so, schedules the next one and forgets

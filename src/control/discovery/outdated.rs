@@ -1,4 +1,4 @@
-//! Nodes whose release is too old for the protocol that the cluster has switched to.
+//! Nodes whose release is too old for the protocol that this node needs of its peers.
 //!
 //! Their heartbeats are ignored, so they count as down, and they are not admitted. Their
 //! connections are refused in the handshake (`wire`).
@@ -10,8 +10,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ringdove_protocol::ring::NodeId;
+use ringdove_protocol::ring::{NodeId, PROTOCOL_MAX};
 use ringdove_protocol::wire::datagram::{Datagram, FounderInfo, FoundingStage, Hello};
+use ringdove_protocol::wire::gossip::Protocols;
 
 use crate::core::{Core, Phase};
 use crate::event::{Effect, Now};
@@ -29,6 +30,8 @@ struct Refused {
     /// The random ID of the node's process.
     process_nonce: u64,
     last_seen: Now,
+    /// Whether the node is a member of a cluster that this node has yet to join.
+    needs_full_stop: bool,
 }
 
 /// The nodes that were refused lately.
@@ -44,6 +47,17 @@ impl Outdated {
         self.nodes.retain(|_, node| now <= node.last_seen + REPORT_TIME);
         let (id, process_nonce, speaks) = match datagram {
             Datagram::Hello(hello) if is_of_another_cluster(core, hello) => return false,
+            // The previous release behaves as the protocol that it offers, if the cluster gets no newer one.
+            Datagram::Hello(hello)
+                if core.register.ring().is_none() && !hello.card.name.is_empty() =>
+            {
+                let Protocols { speaks, offers, .. } = hello.protocols;
+                (
+                    hello.card.id,
+                    hello.process_nonce,
+                    if speaks < PROTOCOL_MAX { offers } else { speaks },
+                )
+            }
             Datagram::Hello(hello) => (hello.card.id, hello.process_nonce, hello.protocols.speaks),
             Datagram::Probe(beat) | Datagram::Ack(beat) => {
                 (beat.head.from, beat.head.process_nonce, beat.protocols.speaks)
@@ -67,7 +81,10 @@ impl Outdated {
             self.nodes.retain(|other, node| *other != id && node.addr != addr);
             return false;
         }
-        let (node, is_new) = (Refused { name, addr, process_nonce, last_seen: now }, !self.has(id));
+        let needs_full_stop = core.register.ring().is_none()
+            && matches!(datagram, Datagram::Hello(hello) if hello.cluster().is_some());
+        let node = Refused { name, addr, process_nonce, last_seen: now, needs_full_stop };
+        let is_new = !self.has(id);
         if is_new && self.nodes.len() >= MAX_NODES {
             return true;
         }
@@ -105,14 +122,19 @@ impl Outdated {
 
 impl Refused {
     fn problem(&self, protocol: u16) -> Problem {
-        Problem::TooOld { name: self.name.clone(), addr: self.addr, protocol }
+        Problem::TooOld {
+            name: self.name.clone(),
+            addr: self.addr,
+            protocol,
+            needs_full_stop: self.needs_full_stop,
+        }
     }
 }
 
 fn is_of_another_cluster(core: &Core, hello: &Hello) -> bool {
     match hello.stage {
         FoundingStage::Founded { cluster, .. } | FoundingStage::Ready { cluster } => {
-            core.register.bound() != Some(cluster)
+            core.register.bound().is_some_and(|bound| bound != cluster)
         }
         FoundingStage::Gathering | FoundingStage::Voted { .. } | FoundingStage::Doubting => false,
     }
@@ -130,16 +152,19 @@ fn sender(core: &Core, datagram: &Datagram) -> Option<(String, SocketAddr)> {
 
 /// Answers a node that is too old, so that it shows the reason if it can.
 pub(crate) fn answer(core: &mut Core, from: SocketAddr, asked: Hello) {
-    let is_member = matches!(core.phase, Phase::Member(_));
-    if !is_member || asked.answer || asked.stage != FoundingStage::Gathering {
+    if matches!(core.phase, Phase::Member(_)) && asked.stage != FoundingStage::Gathering {
         return core.on_hello(from, asked);
+    }
+    // A node without a ring must neither found a cluster with an old node nor join through one.
+    if asked.answer || asked.stage != FoundingStage::Gathering {
+        return;
     }
     // If an old node heard of the cluster, it would wait for its admission for ever without saying
     // why. The only text of another node that it prints is a seed list that differs from its own,
     // and that also keeps it from founding.
     let hello = core.me.hello(true, asked.round, asked.at, FoundingStage::Gathering);
     let seeds = format!(
-        "none that this node can use. Its cluster has switched to protocol {}, and refuses the older release of this \
+        "none that this node can use. It needs protocol {}, and refuses the older release of this \
          node. Upgrade ringdove here, and start it again",
         core.protocol()
     );

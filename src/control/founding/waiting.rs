@@ -368,7 +368,6 @@ impl Survey<'_> {
                         "check that the machines run, and that TCP passes to them"
                     }
                     Some(Dialled::OtherSecret) => "start all nodes with the same --secret-file",
-                    Some(Dialled::NeedsUdp) => "let UDP pass, or upgrade the older nodes",
                     Some(Dialled::NoNode) => "check the seed's port, and the program behind it",
                 }
             }));

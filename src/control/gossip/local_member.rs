@@ -334,7 +334,7 @@ impl Membership {
     ) {
         let latest_probe =
             Some(LatestProbe { process_nonce: probe.head.process_nonce, seq: latest });
-        // No probe has the number 0, so earlier releases ignore this ack.
+        // No probe has the number 0, so this ack answers none.
         let beat = Heartbeat {
             latest_probe,
             log: Vec::new(),

@@ -298,7 +298,7 @@ impl Membership {
         Effect::Log(log::Level::Warn, text)
     }
 
-    /// The latency that a member reports, if it is up. Releases up to 0.1.3 report none.
+    /// The latency that a member reports, if it is up.
     pub fn latency_of(&self, member: MemberNumber) -> Option<Latency> {
         if member == self.me {
             return self.local.latency;

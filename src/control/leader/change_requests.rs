@@ -23,7 +23,7 @@ use ringdove_protocol::wire::control::{ChangeRequest, ControlMessage};
 use ringdove_protocol::wire::{ChangeOutcome, FailureReason, ProposedChange, RingRequest};
 
 use super::leadership::{Leadership, NoLeader};
-use super::planning::{all_changes, basis, by_id, check_features, check_preconditions, no_ring};
+use super::planning::{all_changes, basis, by_id, check_preconditions, no_ring};
 use crate::core::{Core, Phase};
 use crate::event::{Effect, Now, Outcome};
 use crate::gossip::{Membership, RemoteMember};
@@ -114,7 +114,6 @@ impl ChangeRequests {
         settings: Vec<SettingChange>,
     ) -> Result<(), FailureReason> {
         let ring = core.register.ring().ok_or_else(|| no_ring(core, RingRequest::Change))?;
-        check_features(ring, &settings)?;
         // The leader may know the members under other names, so the request carries their IDs.
         let changes = by_id(core, &changes)?;
         // Refuse here what no leader could grant, so that the client gets a definite answer.

@@ -12,8 +12,8 @@ use ringdove_protocol::ring::steps::{Newcomer, RingChange, SettingChange, apply_
 use ringdove_protocol::ring::{Change, MemberNumber, NodeId, Partition, Ring};
 use ringdove_protocol::wire::gossip::DiskSpace;
 use ringdove_protocol::wire::{
-    ChangePlan, ChangeSet, ClusterRequest, FailureReason, PlanInfo, PlannedLink, PlannedMember,
-    ProposedChange, Request, Requirement, RingRequest, literal,
+    ChangePlan, ChangeSet, FailureReason, PlanInfo, PlannedLink, PlannedMember, ProposedChange,
+    RingRequest, literal,
 };
 use siphasher::sip::SipHasher24;
 
@@ -113,7 +113,6 @@ impl Control {
             draft.left = Some(left.map(|member| member.id).collect());
         } else if let Some(members) = members {
             let settings = set.settings();
-            check_features(ring, &settings)?;
             draft.ring_changes = all_changes(ring, &set.changes, &settings, false)?;
             check_preconditions(&self.core, &draft.ring_changes)?;
             draft.up = numbers().filter(|number| members.is_up(*number)).collect();
@@ -164,19 +163,6 @@ pub(super) fn by_id(
     Ok(changes)
 }
 
-/// Refuses settings whose feature the cluster has not switched on yet.
-pub(super) fn check_features(ring: &Ring, settings: &[SettingChange]) -> Result<(), FailureReason> {
-    for change in settings {
-        let request = Request::Cluster(ClusterRequest::Change(change.clone()));
-        if let Some(Requirement { feature: Some(feature), ability, .. }) = request.requirement()
-            && !ring.has(feature)
-        {
-            return Err(literal::UpgradeIncomplete { ability: ability.to_owned() }.build());
-        }
-    }
-    Ok(())
-}
-
 /// Refuses to declare a member lost while it answers, and to revoke access tokens while a secret is
 /// not required.
 pub(super) fn check_preconditions(
@@ -185,7 +171,7 @@ pub(super) fn check_preconditions(
 ) -> Result<(), FailureReason> {
     let Phase::Member(members) = &core.phase else { return Ok(()) };
     let revokes = ring_changes.iter().any(|it| matches!(it, RingChange::Revoke { .. }));
-    // Earlier releases would not understand the ring. They have no secret.
+    // A member that takes connections without a secret would not enforce the revocation.
     if revokes && core.secrecy.is_none_or(|secrecy| secrecy.newest == 0 || secrecy.plain) {
         return Err(RingRequest::Change.refused(
             "tokens can be revoked once every member requires a secret",
@@ -339,7 +325,7 @@ pub(crate) fn basis(ring: &Ring) -> String {
     let replica_sets: Vec<_> = ring.partitions.iter().map(replica_set).collect();
     let mut hasher = SipHasher24::new();
     hasher.write(&pack(&(members, replica_sets, &ring.settings, ring.paused)));
-    // Without a placement the basis is the one that earlier releases compute.
+    // The leader may run the previous release, and must compute the same basis.
     if !ring.placement.is_empty() {
         hasher.write(&pack(&ring.placement));
     }

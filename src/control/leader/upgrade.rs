@@ -1,4 +1,4 @@
-//! The switch to a newer protocol, which turns features on for the whole cluster.
+//! The switch of the whole cluster to a newer protocol.
 //!
 //! 1. **Offer.** Every heartbeat carries the newest protocol that its sender speaks, and the newest
 //!    that it would switch to.
@@ -15,7 +15,7 @@
 
 use std::collections::BTreeMap;
 
-use ringdove_protocol::ring::{Feature, MemberNumber, Ring};
+use ringdove_protocol::ring::{MemberNumber, Ring};
 use ringdove_protocol::wire::PROTOCOL_MAX;
 use ringdove_protocol::wire::gossip::Protocols;
 
@@ -48,7 +48,8 @@ fn offered(members: &Membership, ring: &Ring) -> Option<u16> {
 /// others.
 pub(crate) fn prepare(core: &mut Core, leadership: &Leadership) {
     // The cheap test comes first: nearly all the time there is nothing to switch to.
-    let leads = core.protocol() < PROTOCOL_MAX && leadership.is_active_leader(core);
+    let is_behind = core.register.ring().is_some_and(|ring| ring.protocol < PROTOCOL_MAX);
+    let leads = is_behind && leadership.is_active_leader(core);
     let Phase::Member(members) = &mut core.phase else { return };
     let asks = if leads { offered(members, &members.ring).unwrap_or(0) } else { 0 };
     members.local.protocols.asks = asks;
@@ -102,8 +103,7 @@ fn holdback(members: &Membership, number: MemberNumber) -> Option<Holdback> {
 pub(crate) fn note(members: &Membership, number: MemberNumber) -> Option<String> {
     // The member's two-letter state already shows that it is down.
     let why = holdback(members, number).filter(|why| *why < Holdback::Down)?;
-    let problem =
-        Problem::SwitchWaits { why, names: vec![members.name_of(number)], off: Vec::new() };
+    let problem = Problem::SwitchWaits { why, names: vec![members.name_of(number)] };
     Some(problem.of_member(number).sentence())
 }
 
@@ -121,13 +121,10 @@ pub(crate) fn problems(members: &Membership) -> Vec<Found> {
     if groups.is_empty() {
         groups.insert(Holdback::Deciding, Vec::new());
     }
-    let mut off = Vec::from_iter(Feature::ALL.iter().copied().filter(|it| !members.ring.has(*it)));
     let found = |(why, numbers): (Holdback, Vec<MemberNumber>)| {
         let mut names = Vec::from_iter(numbers.iter().map(|number| members.name_of(*number)));
         names.sort();
-        // Only the first of the problems says what is missing until the switch.
-        Problem::SwitchWaits { why, names, off: std::mem::take(&mut off) }
-            .of(Subject::Members(numbers))
+        Problem::SwitchWaits { why, names }.of(Subject::Members(numbers))
     };
     groups.into_iter().map(found).collect()
 }

@@ -13,11 +13,11 @@ use std::net::SocketAddr;
 use ringdove_protocol::ring::Ring;
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::shell::Command;
-use ringdove_protocol::wire::PROTOCOL_MAX;
 use ringdove_protocol::wire::datagram::{
     Expectation, FounderInfo, FoundingStage, Hello, MAX_SEEDS_SHOWN, NodeHistory, Sighting,
 };
 use ringdove_protocol::wire::gossip::Protocols;
+use ringdove_protocol::wire::{PROTOCOL_MAX, PROTOCOL_MIN};
 
 use super::event::{Dialled, Now};
 use super::ring_analysis::member_names::command_name;
@@ -117,7 +117,9 @@ impl LocalNode {
     pub(super) fn protocols(&self) -> Protocols {
         let offers = match (&self.state.ring, &self.state.vote) {
             (None, Some(vote)) => vote.protocol(),
-            (ring, _) if self.holds_protocol => ring.as_ref().map_or(0, |ring| ring.protocol),
+            (ring, _) if self.holds_protocol => {
+                ring.as_ref().map_or(PROTOCOL_MIN, |ring| ring.protocol)
+            }
             _ => PROTOCOL_MAX,
         };
         Protocols { speaks: PROTOCOL_MAX, offers, committed: self.committed, asks: 0 }

@@ -18,7 +18,7 @@ pub(crate) struct ClusterSeen {
     pub name: String,
     /// The member's address.
     pub addr: SocketAddr,
-    /// What the cluster holds. Earlier releases do not tell.
+    /// What the cluster holds.
     pub size: Option<ClusterSize>,
 }
 

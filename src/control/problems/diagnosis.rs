@@ -184,7 +184,6 @@ impl Diagnosis<'_> {
         let problem = match known.state() {
             _ if leaves && is_reborn => Problem::Replaced { name: known.name.clone() },
             _ if dialled == Some(Dialled::OtherSecret) => Problem::OtherSecret { name, addr },
-            _ if dialled == Some(Dialled::NeedsUdp) => Problem::NeedsUdp { name, addr },
             _ if leaves => Problem::LeavingDown { name },
             _ if self.runs_on_earlier_directory(number) => Problem::EarlierDirectory { name, addr },
             Some(MemberState::Alive) if known.unreachable => {

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ringdove_protocol::ring::{Copies, Epoch, Feature};
+use ringdove_protocol::ring::{Copies, Epoch};
 use ringdove_protocol::wire::datagram::JoinRefusal;
 use ringdove_protocol::wire::gossip::{DiskState, LatencyCause, StallCause};
 
@@ -106,11 +106,11 @@ pub(crate) enum Problem {
     /// A node that is not a member sends heartbeats. It is given as far as it is known.
     NotAMember { node: String },
 
-    /// The switch to this release's protocol waits for these members. `off` lists the features that
-    /// are off until then.
-    SwitchWaits { why: Holdback, names: Vec<String>, off: Vec<Feature> },
-    /// A node does not speak the protocol that the cluster has switched to.
-    TooOld { name: String, addr: SocketAddr, protocol: u16 },
+    /// The switch to this release's protocol waits for these members.
+    SwitchWaits { why: Holdback, names: Vec<String> },
+    /// A node does not speak the `protocol` that this node needs of its peers. Its release can be
+    /// upgraded only together with its whole cluster if it `needs_full_stop`.
+    TooOld { name: String, addr: SocketAddr, protocol: u16, needs_full_stop: bool },
     /// The wall clock of a member is ahead of the time that this node uses, or behind it. `than` says
     /// whose time that is.
     ClockDiffers { name: String, than: String, by: Duration, ahead: bool, effect: ClockEffect },
@@ -122,8 +122,6 @@ pub(crate) enum Problem {
 
     /// A member is silent because it does not have this node's secret.
     OtherSecret { name: String, addr: SocketAddr },
-    /// A member of an earlier release is silent because UDP does not pass.
-    NeedsUdp { name: String, addr: SocketAddr },
     /// A member does not answer.
     Down { name: String, addr: SocketAddr, back: RecoveryAdvice },
     /// A member was shut down cleanly.
@@ -307,7 +305,6 @@ impl Problem {
             Problem::OtherCluster { .. } => "other-cluster",
             Problem::OtherClusterName { is_member: false, .. } => "other-cluster-name",
             Problem::OtherClusterName { is_member: true, .. } => "cluster-names-differ",
-            Problem::NeedsUdp { .. } => "needs-udp",
             Problem::ForeignHeartbeats { .. } => "foreign-heartbeats",
             Problem::CopyOfMe { .. } | Problem::CopyOfMember { .. } => "copied-directory",
             Problem::NotAMember { .. } => "not-a-member",
@@ -437,7 +434,6 @@ impl Problem {
             | Problem::SharedAddress { .. }
             | Problem::UnusableAddress { is_member: true, .. }
             | Problem::SeedWithOtherSecret { .. }
-            | Problem::NeedsUdp { .. }
             | Problem::OtherCluster { .. }
             | Problem::ForeignHeartbeats { .. }
             | Problem::CopyOfMe { .. }
@@ -511,7 +507,6 @@ impl Problem {
                 | Problem::LinkDown { .. }
                 | Problem::UnusableAddress { is_member: true, .. }
                 | Problem::OtherSecret { .. }
-                | Problem::NeedsUdp { .. }
                 | Problem::TooOld { .. }
                 | Problem::VotesLost { .. }
                 | Problem::ReadOnly { .. }

@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use ringdove_protocol::ring::Feature;
 use ringdove_protocol::wire::PROTOCOL_MAX;
 
 use super::kinds::{ClockEffect, Holdback, Problem};
@@ -13,11 +12,14 @@ use crate::ring_analysis::member_names::{doctor_at, listed};
 /// The fact, the effect and the remedy of a problem; `None` if its text is not in this module.
 pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
     let (fact, effect, remedy) = match problem {
-        Problem::SwitchWaits { why, names, off } => return Some(switch_waits(*why, names, off)),
-        Problem::TooOld { name, addr, protocol } => (
-            format!("{name} ({addr}) runs a release that is too old: the cluster has switched to protocol {protocol}."),
+        Problem::SwitchWaits { why, names } => return Some(switch_waits(*why, names)),
+        Problem::TooOld { name, addr, protocol, needs_full_stop } => (
+            format!("{name} ({addr}) runs a release that is too old: this node needs protocol {protocol}."),
             "That node is refused.",
-            format!("Upgrade ringdove on {name}, and start it again."),
+            match needs_full_stop {
+                true => format!("Stop all nodes of the cluster of {name}, and start them with this release."),
+                false => format!("Upgrade ringdove on {name}, and start it again."),
+            },
         ),
         Problem::ClockDiffers { name, than, by, ahead, effect } => {
             let direction = if *ahead { "ahead of" } else { "behind" };
@@ -51,7 +53,7 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
     Some([fact, effect.to_owned(), remedy])
 }
 
-fn switch_waits(why: Holdback, names: &[String], off: &[Feature]) -> [String; 3] {
+fn switch_waits(why: Holdback, names: &[String]) -> [String; 3] {
     let (listed, one) = (listed(names), names.len() == 1);
     let verb = |singular, plural| if one { singular } else { plural };
     let waits =
@@ -81,8 +83,7 @@ fn switch_waits(why: Holdback, names: &[String], off: &[Feature]) -> [String; 3]
             String::new(),
         ),
     };
-    let effect = Vec::from_iter(off.iter().map(|feature| feature.while_off())).join(" ");
-    [fact, effect, remedy]
+    [fact, String::new(), remedy]
 }
 
 /// `2.5 s`, `10 minutes`, `3 hours`, `400 days`.

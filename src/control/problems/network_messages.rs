@@ -94,11 +94,6 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
             "Other members cannot reach this node.".to_owned(),
             "Restart it with an --advertise of its own.".to_owned(),
         ],
-        Problem::NeedsUdp { name, addr } => [
-            format!("{name} ({addr}) accepts TCP connections, but does not answer over UDP."),
-            "Its release is too old to send heartbeats over TCP.".to_owned(),
-            format!("Let UDP pass to and from {addr}, or upgrade {name}."),
-        ],
         _ => return None,
     })
 }

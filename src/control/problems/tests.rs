@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ringdove_protocol::ring::{ClusterId, Copies, Epoch, Feature, NodeId};
+use ringdove_protocol::ring::{ClusterId, Copies, Epoch, NodeId};
 use ringdove_protocol::wire::datagram::{ClusterSize, JoinRefusal};
 use ringdove_protocol::wire::gossip::{DiskState, LatencyCause, StallCause};
 
@@ -139,7 +139,6 @@ fn samples() -> Vec<Problem> {
             why: JoinRefusal::Taken,
             is_member: false,
         },
-        Problem::NeedsUdp { name: name.clone(), addr },
         Problem::ForeignHeartbeats { from: addr },
         Problem::CopyOfMe { at: addr },
         Problem::CopyOfMember { name: name.clone(), from: addr },
@@ -220,7 +219,7 @@ fn samples() -> Vec<Problem> {
         Problem::OneZone { zone: "cellar".to_owned() },
         Problem::SharedZones { count: 3, of: 48, zones: Some(2), wanted: 3 },
         Problem::SharedZones { count: 3, of: 48, zones: None, wanted: 3 },
-        Problem::TooOld { name: name.clone(), addr, protocol: 7 },
+        Problem::TooOld { name: name.clone(), addr, protocol: 12, needs_full_stop: false },
         Problem::ClockDiffers {
             name: name.clone(),
             than: "that of most members".to_owned(),
@@ -243,11 +242,7 @@ fn samples() -> Vec<Problem> {
         Holdback::Unheard,
         Holdback::Deciding,
     ];
-    samples.extend(holdbacks.map(|why| Problem::SwitchWaits {
-        why,
-        names: some.clone(),
-        off: vec![Feature::Renewals],
-    }));
+    samples.extend(holdbacks.map(|why| Problem::SwitchWaits { why, names: some.clone() }));
     samples.extend(stalls.map(|stall| Problem::Partitions { count: 3, stall }));
     let causes =
         [LatencyCause::Pauses, LatencyCause::Disk, LatencyCause::Link, LatencyCause::Other];

@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use rand::{Rng, RngExt};
 use ringdove_protocol::causality::RetiredActors;
 use ringdove_protocol::ring::{
-    ClusterId, Epoch, Member, MemberNumber, Ring, SLOTS, Settings, found,
+    ClusterId, Epoch, Member, MemberNumber, PROTOCOL_MIN, Ring, SLOTS, Settings, found,
 };
 
 use crate::register::highest;
@@ -43,9 +43,10 @@ impl ControlState {
         let settings = Settings { copies, manual: false, ..settings };
         let mut ring = found(ClusterId(random.random()), state.share, vec![member], settings);
         if let Some(old) = old {
-            // The logs refer to retired actors by their index in this list, and may use this
-            // protocol's features.
-            (ring.dead, ring.protocol) = (old.dead.clone(), old.protocol);
+            // The logs refer to retired actors by their index in this list.
+            ring.dead = old.dead.clone();
+            // The previous release can open the copy if it could open the original.
+            ring.protocol = old.protocol.max(PROTOCOL_MIN);
             ring.policies = old.policies.for_backup_from(backup_ms);
         }
         state.ring = Some(ring);
@@ -56,7 +57,7 @@ impl ControlState {
     /// first start completes it with [`ControlState::fit_detached`].
     pub fn detached_without_ring(protocol: u16, random: &mut impl Rng) -> ControlState {
         let mut state = ControlState::new(random).detached(0, random);
-        state.ring.iter_mut().for_each(|ring| ring.protocol = protocol);
+        state.ring.iter_mut().for_each(|ring| ring.protocol = protocol.max(PROTOCOL_MIN));
         state
     }
 

@@ -227,8 +227,7 @@ fn judge(core: &Core, roll_call: &RollCall) -> Clearance {
         return Clearance::Held(Hold::Asking);
     }
     let mut sightings = answers.filter_map(|answer| answer.sighting).peekable();
-    // Members of an earlier release report no sighting, so then only the predecessor's own silence
-    // counts.
+    // Without any sighting, only the predecessor's own silence counts.
     let is_told = sightings.peek().is_some() || now >= first + MIN_DOWNTIME;
     let is_gone = sightings.all(|sighting| match sighting {
         Sighting::Up { .. } => false,

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::{Rng, RngExt};
-use ringdove_protocol::ring::{ClusterId, NodeId};
+use ringdove_protocol::ring::{ClusterId, NodeId, PROTOCOL_MAX};
 use ringdove_protocol::wire::datagram::{
     Datagram, FounderInfo, FoundingStage, Hello, Sighting, SoughtMember,
 };
@@ -33,7 +33,7 @@ pub(crate) struct Answer {
     /// When the member first answered.
     pub(crate) since: Now,
     last: Now,
-    /// What the member knows of the sought member. Earlier releases do not report it.
+    /// What the member knows of the sought member.
     pub(crate) sighting: Option<Sighting>,
 }
 
@@ -58,6 +58,8 @@ pub struct RollCall {
     pub(crate) found: bool,
     /// Whether a question to the sought member's address has reached the asking node itself.
     pub(super) echoed: bool,
+    /// The name of a member that has answered with an older release than this one.
+    older_member: Option<String>,
 }
 
 impl RollCall {
@@ -89,6 +91,7 @@ impl RollCall {
             sought_was_alone: state.ring.is_some() && !state.has_others(),
             found: false,
             echoed: false,
+            older_member: None,
         })
     }
 
@@ -143,6 +146,9 @@ impl RollCall {
         {
             return;
         }
+        if hello.protocols.speaks < PROTOCOL_MAX {
+            self.older_member = Some(hello.card.name.clone());
+        }
         // Members consider a killed process up for a while. If it had this node's own address, the
         // question to that address is the better evidence.
         let sighting = hello.sighting.map(|sighting| match sighting {
@@ -189,6 +195,11 @@ impl RollCall {
         let fresh =
             self.answers.iter().filter(move |(_, answer)| now <= answer.last + ANSWER_VALIDITY);
         fresh.map(|(id, answer)| (*id, answer))
+    }
+
+    /// The name of a member that runs an older release than this one, if any such has answered.
+    pub fn older_member(&self) -> Option<&str> {
+        self.older_member.as_deref()
     }
 
     /// Whether the member with this ID has answered lately.

@@ -4,7 +4,6 @@ use std::cell::LazyCell;
 use std::time::Duration;
 
 use ringdove_protocol::ring::{MemberNumber, Ring, Roster, RosterEntry};
-use ringdove_protocol::wire::PROTOCOL_REDIS_DISCOVERY;
 
 use crate::Control;
 use crate::core::Phase;
@@ -70,8 +69,6 @@ fn entry(members: &Membership, number: MemberNumber, has_quorum: impl Fn() -> bo
             serves_redis: !members.local.redis_off,
         };
     };
-    // Earlier releases do not say whether their Redis front is on.
-    let tells = known.protocols().is_some_and(|it| it.speaks >= PROTOCOL_REDIS_DISCOVERY);
     // In a partial cut, this node may be one of the few that the member still reaches.
     let is_worse_off = known.up && known.cannot_lead && has_quorum();
     RosterEntry {
@@ -83,6 +80,6 @@ fn entry(members: &Membership, number: MemberNumber, has_quorum: impl Fn() -> bo
             && !is_worse_off
             && !refuses_clients(&known.notices),
         is_slow: members.is_slow(number),
-        serves_redis: tells && !known.redis_off,
+        serves_redis: known.protocols().is_some() && !known.redis_off,
     }
 }

@@ -104,7 +104,6 @@ impl ProgressEstimate {
             replicas_done: done as u32,
             replicas_total: total as u32,
             bytes_percent: outlook.bytes_percent,
-            // Commands and consoles up to release 0.1.3 find this sentence by its beginning.
             text: format!("Rebalancing replicas: {done} of {total} done, {}.", outlook.text),
         };
         Some(report.build())

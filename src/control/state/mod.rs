@@ -18,7 +18,8 @@ use ringdove_protocol::checksum::crc32c;
 use ringdove_protocol::fields::{Malformed, Reader, WriteFields};
 use ringdove_protocol::pack::{is_zero, pack, unpack};
 use ringdove_protocol::ring::{
-    ClusterId, Epoch, MAX_NAME, Member, MemberNumber, NodeId, Ring, is_name,
+    ClusterId, Epoch, MAX_NAME, Member, MemberNumber, NodeId, PROTOCOL_MIN, Ring, is_name,
+    required_protocol,
 };
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::datagram::{FounderInfo, MAX_SHARDS};
@@ -264,12 +265,8 @@ pub struct Moved {
 }
 
 const MAGIC: &[u8; 4] = b"RDCS";
-/// Version 2 adds Paxos votes. A release that knows only version 1 would drop them.
-const VERSION: u32 = 2;
-/// The version of a state that needs protocol 7 or a later one. The `import` of earlier releases
-/// reads a data directory without looking at its format, but stops at a control state of another
-/// version.
-const VERSION_SWITCHED: u32 = 3;
+/// The version of the file. Versions 1 and 2 have the same fields, or fewer.
+const VERSION: u32 = 3;
 
 impl ControlState {
     /// The state of a new data directory. The randomness must be the operating system's.
@@ -460,11 +457,24 @@ impl ControlState {
         self.ring.as_ref().is_some_and(|ring| ring.member_by_id(self.id).is_none())
     }
 
-    /// The protocol that a release must speak to run on this state and the data beside it; 0 if any
-    /// release may.
+    /// The protocol that a release must speak to run on this state, and on the data that this
+    /// release writes beside it.
     pub fn protocol_needed(&self) -> u16 {
-        let voted = self.vote.as_ref().map_or(0, Proposal::protocol);
-        self.rings().map(|ring| ring.protocol).fold(self.protocol.max(voted), u16::max)
+        self.switched_protocols()
+            .map(required_protocol)
+            .fold(self.protocol.max(PROTOCOL_MIN), u16::max)
+    }
+
+    /// Whether this node's cluster, as far as this state knows it, has a protocol that this release
+    /// does not speak.
+    pub fn is_too_old_for_rolling_upgrade(&self) -> bool {
+        self.switched_protocols().any(|protocol| protocol < PROTOCOL_MIN)
+    }
+
+    /// The protocols of the rings in this state, or of the first ring that it has voted for.
+    fn switched_protocols(&self) -> impl Iterator<Item = u16> {
+        let voted = self.vote.as_ref().filter(|_| self.newest_ring().is_none());
+        self.rings().map(|ring| ring.protocol).chain(voted.map(Proposal::protocol))
     }
 
     /// Every ring in this state: the one in force, those voted for, and the one remembered from an
@@ -513,7 +523,7 @@ impl ControlState {
         let body = pack(self);
         let mut bytes = Vec::with_capacity(12 + body.len());
         bytes.extend_from_slice(MAGIC);
-        bytes.put_u32_le(if self.protocol_needed() > 0 { VERSION_SWITCHED } else { VERSION });
+        bytes.put_u32_le(VERSION);
         bytes.put_u32_le(crc32c(&body));
         bytes.extend_from_slice(&body);
         bytes
@@ -525,7 +535,7 @@ impl ControlState {
         if reader.take(4)? != MAGIC {
             return Err(Malformed("not a control state"));
         }
-        if !(1..=VERSION_SWITCHED).contains(&reader.u32_le()?) {
+        if !(1..=VERSION).contains(&reader.u32_le()?) {
             return Err(Malformed("a control state of another version"));
         }
         if reader.u32_le()? != crc32c(reader.rest()) {

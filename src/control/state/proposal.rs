@@ -20,8 +20,8 @@ use siphasher::sip128::{Hasher128, SipHasher24 as SipHasher128};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
     cards: Vec<FounderInfo>,
-    /// The protocol of the founding ring: the newest that all founders offer, or 0 if one offers
-    /// none. A 0 is not serialized, so that earlier releases compute the same hash.
+    /// The protocol of the founding ring: the newest that all founders offer. A 0 is not serialized,
+    /// because stored hashes were computed without it.
     #[serde(default, skip_serializing_if = "is_zero")]
     protocol: u16,
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ringdove_protocol::causality::Renewal;
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::{CLOCK_SKEW_MAX_MS, Feature, Slot, View};
+use ringdove_protocol::ring::{CLOCK_SKEW_MAX_MS, Slot, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::Level;
 
@@ -52,10 +52,7 @@ pub(crate) fn may_be_missed(
     let is_short = renewal.deadline.is_some_and(|at| at < renewal.began + UNNOTICED_MS);
     let is_healing = since_outage.is_some_and(|since| since < CATCH_UP_TIME);
     let is_missing = replicas.iter().any(|it| !view.is_up(*it));
-    view.ring.has(Feature::Coordinator)
-        && replicas.len() > 1
-        && (is_short || is_healing || is_missing)
-        && holds(Rule::KeptTtlFollows)
+    replicas.len() > 1 && (is_short || is_healing || is_missing) && holds(Rule::KeptTtlFollows)
 }
 
 /// A TTL record whose writer had seen nothing that the local copy lacks.

@@ -43,10 +43,10 @@ mod store;
 mod tests;
 mod types;
 
-pub use backup::check::{CheckReport, DetailedCheckReport, check, examine};
+pub use backup::check::{CheckReport, DetailedCheckReport, examine};
 pub use backup::entries::{BackupEntry, read_entries, salvage_copy};
 pub use backup::manifest::{MANIFEST, Manifest, Origin};
-pub use backup::restore::{restore, restore_with};
+pub use backup::restore::restore;
 pub use backup::scan::Damage;
 pub use backup::typed::{TypedValue, typed_values};
 pub use backup::verify::{CheckedLog, check_log};
@@ -56,7 +56,7 @@ pub use error::StoreError;
 pub use files::contents::{DiskCall, Fault};
 pub use files::directory::DirectoryError;
 pub use files::disk::{
-    Disk, DiskRead, Examine, MakeHandle, SyncHandle, free_bytes, key_file_bytes, lacks_room,
+    Disk, DiskRead, Examine, MakeHandle, SyncHandle, free_bytes, index_file_bytes, lacks_room,
 };
 pub use files::index_files::{Contents, IndexFiles, ReadableFile};
 pub use files::memory::{MemoryDisk, MemoryMake, MemorySync};

@@ -67,7 +67,7 @@ fn backed_up(home: &Path) -> BackupSummary {
     written(&home.join("data"));
     let _ = chown(home.join("data/shard-0"), Some(4321), Some(4321));
     let mut writer = BackupWriter::begin(&home.join("backup"), Origin::default()).expect("new");
-    writer.log(&home.join("data/shard-0")).expect("the log is whole");
+    writer.log_synced_to(&home.join("data/shard-0"), Batch(0)).expect("the log is whole");
     writer.note("node", b"a note").expect("there is room");
     writer.finish().expect("there is room")
 }
@@ -187,9 +187,9 @@ fn the_runs_and_key_files_of_a_data_directory_are_counted() {
     let home = tempfile::tempdir().expect("a directory");
     written(home.path());
     let log = home.path().join("shard-0");
-    fs::write(log.join(names::key_file(1)), [0; 700]).expect("there is room");
+    fs::write(log.join(names::run_file(1)), [0; 700]).expect("there is room");
     fs::write(log.join("00000001.run"), [0; 50]).expect("there is room");
-    assert_eq!(key_file_bytes(home.path()), 750);
+    assert_eq!(index_file_bytes(home.path()), 750);
 }
 
 #[test]
@@ -322,7 +322,7 @@ fn a_broken_batch_costs_all_its_keys() {
 fn a_changed_byte_anywhere_in_a_backup_is_found() {
     let home = tempfile::tempdir().expect("a directory");
     let BackupSummary { dir, manifest, .. } = backed_up(home.path());
-    let check = || check(&dir, &["node"], 1).expect("it can be read");
+    let check = || examine(&dir, &["node"], 1).expect("it can be read").checked;
     assert_eq!((check().damage, check().logs), (vec![], manifest.logs.clone()));
     assert_eq!(check().keys, KEYS);
     let files = manifest.files.keys().map(String::as_str).chain(["backup.manifest"]);
@@ -356,7 +356,7 @@ fn a_backup_has_its_name_when_it_is_complete_and_replaces_nothing() {
     let (dir, unfinished) = (home.path().join("b"), home.path().join("b.unfinished"));
     let begin = || BackupWriter::begin(&dir, Origin::default());
     let mut writer = begin().expect("new");
-    writer.log(&home.path().join("data/shard-0")).expect("the log is whole");
+    writer.log_synced_to(&home.path().join("data/shard-0"), Batch(0)).expect("the log is whole");
     assert!(!dir.exists() && matches!(begin(), Err(BackupError::Directory(_))));
     drop(writer);
     assert!(!dir.exists() && !unfinished.exists());
@@ -378,7 +378,7 @@ fn a_restore_that_fails_leaves_nothing() {
     let BackupSummary { dir, manifest, .. } = backed_up(home.path());
     let (new, empty) = (home.path().join("new"), home.path().join("empty"));
     fs::create_dir(&empty).expect("new");
-    let put_back = |data: &Path| restore(&dir, &manifest, data, ("node", b"another note"));
+    let put_back = |data: &Path| restore(&dir, &manifest, data, &[("node", b"another note")]);
     let last = dir.join("shard-0").join(segments(&dir.join("shard-0")).pop().expect("the last"));
     let whole = fs::read(&last).expect("a segment");
     fs::write(&last, &whole[1..]).expect("written");

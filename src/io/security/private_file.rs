@@ -13,7 +13,6 @@ use zeroize::Zeroizing;
 #[cfg(unix)]
 use super::permissions::{self, Permissions};
 use crate::text::{self, NotText};
-use ringdove_protocol::wire::legacy;
 
 /// The largest file that is read. A certificate chain with its key is the largest kind.
 const BYTES_MAX: u64 = 256 * 1024;
@@ -101,8 +100,7 @@ impl PrivateFileError {
                 "no secret, token, key or certificate is so large; name another file",
             ),
             PrivateFileError::Line { path, line, why } => {
-                let (why, remedy) = legacy::split_remedy(why);
-                let remedy = remedy.unwrap_or_default();
+                let (why, remedy) = why.split_once("; ").unwrap_or((why, ""));
                 FileProblem::new(format!("{}, line {line}: {why}", path.display()), remedy)
             }
             PrivateFileError::Empty(path) => FileProblem::new(

@@ -6,7 +6,7 @@
 //! Invariant: bytes that are accepted here are the canonical encoding of a whole [`DotSet`] or
 //! [`Value`](super::Value). Not here: sets with gaps, which are decoded as [`DotSet`]s.
 
-use super::{Actor, Dot, DotSet, legacy_ttl};
+use super::{Actor, Dot, DotSet, stored_ttl};
 use crate::fields::{Malformed, Reader, WriteFields};
 
 const VALUE_FORMAT: u8 = 1;
@@ -210,7 +210,7 @@ impl<'a> ValueRef<'a> {
         out.put_byte(VALUE_FORMAT);
         out.put_u128_le(operation);
         out.put_u64_le(stamp);
-        legacy_ttl::put(out, writer, ttl_ms);
+        stored_ttl::put(out, writer, ttl_ms);
         out.extend_from_slice(seen);
         out.put_byte_string(bytes);
         ttl_ms.map(|ms| stamp.saturating_add(ms))
@@ -230,7 +230,7 @@ fn expiry(reader: &mut Reader<'_>) -> Result<Option<u64>, Malformed> {
         return Ok(None);
     }
     let writer = str::from_utf8(writer).map_err(|_| Malformed("a name that is not UTF-8"))?;
-    let (_, ttl_ms) = legacy_ttl::split(writer);
+    let (_, ttl_ms) = stored_ttl::split(writer);
     Ok(ttl_ms.map(|ms| stamp.saturating_add(ms)))
 }
 
@@ -250,10 +250,10 @@ pub fn show_deadline(
     let mut reader = Reader::new(&out[start..]);
     let (_format, _operation, stamp) = (reader.byte()?, reader.u128_le()?, reader.u64_le()?);
     let from = out.len() - reader.rest().len();
-    let (name, _) = legacy_ttl::split(reader.text()?);
+    let (name, _) = stored_ttl::split(reader.text()?);
     let to = out.len() - reader.rest().len();
     let mut writer = Vec::new();
-    legacy_ttl::put(&mut writer, name, deadline.map(|at| at.saturating_sub(stamp)));
+    stored_ttl::put(&mut writer, name, deadline.map(|at| at.saturating_sub(stamp)));
     out.splice(from..to, writer);
     Ok(())
 }

@@ -5,7 +5,7 @@
 //! | format | u8 | 1 |
 //! | operation | u128 | the client's ID for the request, the same for every attempt |
 //! | stamp | u64 | the coordinator's hybrid logical clock, in milliseconds since 1970 |
-//! | writer | varint length, UTF-8 | the client's name and any TTL: see [`legacy_ttl`] |
+//! | writer | varint length, UTF-8 | the client's name and any TTL: see [`stored_ttl`] |
 //! | context | [`DotSet::encode`] | the dots the writer had seen |
 //! | bytes | varint length, bytes | the value |
 //!
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Dot, DotSet, Renewals, Resolve, RetiredActors, Unresolved, legacy_ttl};
+use super::{Dot, DotSet, Renewals, Resolve, RetiredActors, Unresolved, stored_ttl};
 use crate::fields::{Malformed, Reader, WriteFields};
 
 const FORMAT: u8 = 1;
@@ -51,7 +51,7 @@ impl Value {
         out.put_byte(FORMAT);
         out.put_u128_le(self.meta.operation);
         out.put_u64_le(self.meta.stamp);
-        legacy_ttl::put(out, &self.meta.writer, self.meta.ttl_ms);
+        stored_ttl::put(out, &self.meta.writer, self.meta.ttl_ms);
         self.meta.context.encode(out);
         out.put_byte_string(&self.bytes);
     }
@@ -92,7 +92,7 @@ impl Meta {
         }
         let operation = reader.u128_le()?;
         let stamp = reader.u64_le()?;
-        let (name, ttl_ms) = legacy_ttl::split(reader.text()?);
+        let (name, ttl_ms) = stored_ttl::split(reader.text()?);
         let writer = name.to_owned();
         let context = DotSet::decode(reader)?;
         Ok(Meta { operation, stamp, writer, ttl_ms, context })

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 
-use super::{Change, Copies, Feature, MemberNumber, Partition, Ring, is_name};
+use super::{Change, Copies, MemberNumber, Partition, Ring, is_name};
 
 /// Why a ring is invalid. Its sender is at fault; the ring in use stays.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -45,23 +45,11 @@ impl Ring {
         if self.away.iter().any(|away| self.member(away.number).is_some() || !is_name(&away.name)) {
             return refuse("a removed member must have a name, and must not be a member");
         }
-        if self.protocol > Feature::NEWEST_PROTOCOL {
+        if self.protocol > super::PROTOCOL_MAX {
             return refuse("it has a protocol of a later release");
         }
         if !self.policies.are_valid() {
             return refuse("it has an invalid bucket policy, or too many");
-        }
-        if self.policies.has_history() && !self.has(Feature::History) {
-            return refuse("it keeps history before the switch to that protocol");
-        }
-        if !self.policies.is_empty() && !self.has(Feature::RequestOptions) {
-            return refuse("it has bucket policies before the switch to their protocol");
-        }
-        let uses_redis_settings = !self.policies.redis().is_default() || self.policies.has_events();
-        if uses_redis_settings && !self.has(Feature::RedisSettings) {
-            return refuse(
-                "it has settings of the Redis front before the switch to their protocol",
-            );
         }
         self.check_placement()?;
         if self.settings.copies == 0 { refuse("at least one copy is wanted") } else { Ok(()) }
@@ -69,9 +57,6 @@ impl Ring {
 
     fn check_placement(&self) -> Result<(), RingError> {
         let refuse = |why: &str| Err(RingError(why.to_owned()));
-        if !self.placement.is_empty() && !self.has(Feature::Copies) {
-            return refuse("it changes its copies before the switch to that protocol");
-        }
         let copies = self.copies();
         if self.counts_by_zone()
             && (copies.check().is_err() || copies.total() != usize::from(self.settings.copies))
@@ -84,7 +69,7 @@ impl Ring {
             return refuse("its previous copies are invalid");
         }
         if !self.has_valid_replacements() {
-            return refuse("it records an invalid replacement, or one before the switch");
+            return refuse("it records an invalid replacement");
         }
         if !self.placement.next_zones.values().all(|zone| is_name(zone)) {
             return refuse("a member's next zone has an invalid name");
@@ -115,8 +100,7 @@ impl Ring {
                 }
             }
             Some(Change::Settle { incoming, before }) => {
-                let is_taken_out = self.has(Feature::Copies)
-                    && before.last().is_some_and(|last| last.contains(incoming));
+                let is_taken_out = before.last().is_some_and(|last| last.contains(incoming));
                 if !partition.row.contains(incoming) && !is_taken_out {
                     return refuse("a replica that is catching up must be in the replica set");
                 }

@@ -127,7 +127,7 @@ impl fmt::Display for Copies {
     }
 }
 
-/// What a ring says about copies, zones and replacements, beside its released `Settings` and `Member`s.
+/// What a ring says about copies, zones and replacements, beside its `Settings` and `Member`s.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -142,17 +142,17 @@ pub struct Placement {
     /// Members that hand over their partitions in order to change zones, with their next zones.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub next_zones: BTreeMap<MemberNumber, String>,
-    /// The leaving members that others replace. Since protocol 11.
+    /// The leaving members that others replace.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub replaced: BTreeMap<MemberNumber, Replacement>,
     /// The members that have lost planned replicas to others, because they were down. The ring is
-    /// planned again when one is back. Since protocol 11.
+    /// planned again when one is back.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub planned_around: BTreeSet<MemberNumber>,
 }
 
 impl Placement {
-    /// Whether this says nothing, as in every ring of an earlier release.
+    /// Whether this says nothing.
     pub fn is_empty(&self) -> bool {
         *self == Placement::default()
     }

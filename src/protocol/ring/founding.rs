@@ -50,7 +50,7 @@ pub fn found(cluster: ClusterId, secret: Secret, members: Vec<Member>, settings:
         highest,
         paused,
         lineage,
-        protocol: 0,
+        protocol: super::PROTOCOL_MAX,
     };
     let ring = if share_a_zone(&ring.members) { planned(ring) } else { ring };
     ring.check().expect("the founding table is a ring");

@@ -97,8 +97,6 @@ impl Member {
 
     /// Whether a node at another address has taken this member's name and weight. No step waits for
     /// such a member, but it may only be cut off, and its disk may have the only copy of some writes.
-    ///
-    /// Releases up to 0.1.3 see an ordinary leaving member, and so remember its disk too.
     pub fn is_replaced_by_name(&self) -> bool {
         self.leaving && self.weight == 0
     }

@@ -53,7 +53,7 @@ pub use member::{ClusterId, MAX_NAME, Member, MemberNumber, NodeId, is_name};
 pub use partition::{Change, Partition, enough};
 pub use policy::{BadPattern, BucketPattern, BucketPolicy, POLICIES_MAX, Policies};
 pub use preference::{BadCoordinator, CoordinatorChoice};
-pub use protocol::{Feature, PROTOCOL_UNSWITCHED};
+pub use protocol::{PROTOCOL_MAX, PROTOCOL_MIN, protocol_of_peers, required_protocol};
 pub use redis::{DATABASES, RedisSettings, bucket_of_database, database_of};
 pub use replacements::Replacement;
 pub use roster::{Roster, RosterEntry};

@@ -29,7 +29,7 @@ pub struct Partition {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former: Vec<MemberNumber>,
     /// The replica set before the current rebalancing, once that has changed it. An abort can return
-    /// to it. Empty before protocol 10.
+    /// to it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub origin: Vec<MemberNumber>,
 }

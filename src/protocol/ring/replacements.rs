@@ -1,11 +1,11 @@
 //! Which member takes the place of which, and which members therefore vote on the next ring.
 //!
 //! Invariants: a replaced member is leaving. Its successor is a member that has not been replaced
-//! itself, so every ring has a voter. Before protocol 11 a ring records nothing here.
+//! itself, so every ring has a voter.
 
 use serde::{Deserialize, Serialize};
 
-use super::{Feature, Member, MemberNumber, Ring};
+use super::{Member, MemberNumber, Ring};
 use crate::rules::{Rule, holds};
 
 /// The record of a member that another one replaces.
@@ -45,9 +45,6 @@ impl Ring {
 
     /// Records that `new` replaces the leaving member `old`, and all members that `old` was replacing.
     pub fn record_replacement(&mut self, old: MemberNumber, new: MemberNumber, is_down: bool) {
-        if !self.has(Feature::Replacements) {
-            return;
-        }
         let replaced = &mut self.placement.replaced;
         replaced.values_mut().filter(|it| it.by == old).for_each(|it| it.by = new);
         let was_down = is_down || replaced.get(&old).is_some_and(|it| it.was_down);
@@ -73,7 +70,6 @@ impl Ring {
                 && self.member(it.by).is_some()
                 && !replaced.contains_key(&it.by)
         };
-        let is_unused = replaced.is_empty() && self.placement.planned_around.is_empty();
-        is_unused || self.has(Feature::Replacements) && replaced.iter().all(is_valid)
+        replaced.iter().all(is_valid)
     }
 }

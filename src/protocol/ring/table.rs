@@ -77,16 +77,14 @@ pub struct Ring {
     /// Members that left while they were down, and were not given up. Not serialized while empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub away: Vec<Away>,
-    /// The protocol that the cluster has switched to, which every member speaks (see
-    /// [`Ring::has`]). It is 0 before the first switch, and then not serialized, so that earlier
-    /// releases compute the same hash.
+    /// The protocol that the cluster has switched to: see [`required_protocol`](super::required_protocol).
+    /// A 0 is not serialized, because stored hashes were computed without it.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub protocol: u16,
-    /// The bucket policies. Not serialized while empty, as they are before the switch.
+    /// The bucket policies. Not serialized while empty.
     #[serde(default, skip_serializing_if = "Policies::is_unused")]
     pub policies: Policies,
-    /// The copies in each zone, and changes of copies and zones. Not serialized while empty, as it
-    /// is before the switch.
+    /// The copies in each zone, and changes of copies and zones. Not serialized while empty.
     #[serde(default, skip_serializing_if = "Placement::is_empty")]
     pub placement: Placement,
     /// The random numbers of the latest [restores](super::steps::Stage::Restored) for which
@@ -110,17 +108,17 @@ pub struct Away {
     pub name: String,
     /// The node's last address. A node that joins with this name and address is its successor.
     pub addr: SocketAddr,
-    /// The weight that its successor gets. `None` before protocol 10, and if a node that replaced
-    /// it by name has that weight.
+    /// The weight that its successor gets. `None` if it was not recorded, or if a node that
+    /// replaced it by name has that weight.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub weight: Option<u32>,
-    /// The zone of a successor that names none. Empty before protocol 10.
+    /// The zone of a successor that names none. Empty if it was not recorded.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub zone: String,
 }
 
 impl Away {
-    /// The record of a member that leaves, as every release writes it.
+    /// The record of a member that leaves, without its weight and its zone.
     pub fn of(member: &Member) -> Self {
         let Member { number, id, name, addr, .. } = member.clone();
         Away { number, id, name, addr, weight: None, zone: String::new() }
@@ -185,12 +183,8 @@ impl Ring {
         let is_wiped = |member: &Member| self.is_reborn(member) && !member.is_replaced_by_name();
         let nothing = |member: &Member| self.lost.contains(&member.number) || is_wiped(member);
         let record = |member: &Member| {
-            let away = Away::of(member);
-            if !self.has(super::Feature::Copying) {
-                return away;
-            }
             let weight = (!member.is_replaced_by_name()).then_some(member.weight);
-            Away { weight, zone: member.zone.clone(), ..away }
+            Away { weight, zone: member.zone.clone(), ..Away::of(member) }
         };
         self.members.iter().filter(|member| goes(member) && !nothing(member)).map(record).collect()
     }

@@ -87,7 +87,6 @@ const SCRIPTS_ALONE: &[(Rule, &str)] = &[
     (Rule::RepairHasDot, "a_repair_replaces_nothing_without_a_dot"),
     (Rule::RecoverFirst, "a_recovering_replica_counts_for_no_read"),
     (Rule::RecoverFirst, "a_recovering_replica_counts_in_its_zone_and_in_the_cluster_separately"),
-    (Rule::KeyedIsFull, "nothing_is_appended_to_a_segment_that_has_a_key_file"),
     (Rule::RemoveDurably, "a_segment_goes_when_its_data_are_durable_elsewhere"),
     (Rule::MoveDeletes, "a_delete_reaches_a_replica_after_compaction"),
     (Rule::MoveCancels, "a_key_stays_deleted_while_an_older_segment_has_it"),
@@ -198,7 +197,6 @@ const SCRIPTS_ALONE: &[(Rule, &str)] = &[
 /// Tests of `core/storage/index`, for rules that random histories need too rarely.
 pub const INDEX_TESTS: &[(Rule, &str)] = &[
     (Rule::NamesHaveNoSlot, "the_names_outlast_a_reset_of_the_first_slot"),
-    (Rule::OldKeysNamed, "keys_from_before_the_files_get_their_names"),
     (Rule::ManifestLink, "the_index_of_another_time_or_another_log_is_not_believed"),
     (Rule::ManifestSynced, "a_power_failure_during_a_cut_leaves_a_manifest_that_fits_the_log"),
     (Rule::RunTombstones, "a_removed_key_stays_removed_when_only_the_newer_runs_are_merged"),

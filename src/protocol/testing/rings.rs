@@ -17,8 +17,7 @@ pub fn member(number: u16) -> Member {
     }
 }
 
-/// The first ring of a cluster with these founders. No feature is switched on;
-/// [`Ring::with_all_features`] does that.
+/// The first ring of a cluster with these founders.
 pub fn ring_of(members: impl IntoIterator<Item = Member>) -> Ring {
     let members = members.into_iter().collect();
     found(ClusterId(1), Secret([7; 16]), members, Settings::default())

@@ -6,7 +6,7 @@
 //!   `commands` on data types, which may be `batched`; `serial` operations; `scripts`; `many_keys`;
 //!   `pubsub`; `admin`; and the `failure` of any of them.
 //! - Bytes: `framing` (header, numbers, codec), `body` (fixed bodies), `fast_path` (decoding without
-//!   copies), [`legacy`] (old encodings).
+//!   copies).
 //! - A `connection` begins with a handshake, and then carries messages.
 //! - The `control_plane` has its own messages: [`datagram`] and [`gossip`] over UDP, and [`control`]
 //!   over TCP.
@@ -24,7 +24,6 @@ mod control_plane;
 mod failure;
 mod fast_path;
 mod framing;
-pub mod legacy;
 pub mod literal;
 mod many_keys;
 mod messages;
@@ -37,6 +36,7 @@ pub use admin::activity::{
     Activity, ActivityMessage, ActivityQuery, ClientFront, HotKey, SLOW_MICROS, SharedScripts,
     SlowRequest, TOP_MAX, WantedSubscriptions,
 };
+pub use admin::catching_up::not_final_sentence;
 pub use admin::change_set::ChangeSet;
 pub use admin::cluster::{ClusterAnswer, ClusterRequest, KeyCacheInfo, PolicyList};
 pub use admin::explanation::*;
@@ -62,13 +62,10 @@ pub use connection::handshake::*;
 pub use connection::heartbeat::HEARTBEAT_ID;
 pub use connection::lane_check::{CheckId, LaneCheck};
 pub use connection::lane_end::LaneEnd;
-pub use failure::{
-    Denial, Failure, FailureCode, FailureReason, OtherFailure, RingRequest, UnmetLevel,
-};
+pub use failure::{Denial, FailureCode, FailureReason, OtherFailure, RingRequest, UnmetLevel};
 pub use fast_path::*;
-pub use framing::codec::{Content, decode, encode, encode_for, split};
+pub use framing::codec::{Content, encode};
 pub use framing::error::WireError;
-pub use framing::failure_body::strip_failure_reason;
 pub use framing::frame::{
     FRAME_BYTES_MAX, HEADER_BYTES, Header, is_failure, is_intact, peek, seal, slot_of, split_raw,
 };
@@ -126,4 +123,4 @@ pub use serial::two_phase::{
 #[cfg(feature = "node")]
 pub use control_plane::{control, datagram, gossip};
 
-pub use crate::ring::Level;
+pub use crate::ring::{Level, PROTOCOL_MAX, PROTOCOL_MIN};

@@ -2,7 +2,6 @@
 //! its type.
 
 use bytes::Bytes;
-use ringdove_protocol::ring::Feature;
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{Command, CommandResult};
 
@@ -67,15 +66,13 @@ pub fn all(settings: &Settings, arguments: &Arguments) -> PlanResult {
         _ => Layout::Set,
     };
     let command = Command::all(type_of(arguments), matches!(layout, Layout::Map | Layout::Values));
-    Plan::list(settings, &arguments[1], in_order_of_writes(command, settings), layout)
+    Plan::list(settings, &arguments[1], in_order_of_writes(command), layout)
 }
 
-/// Makes a scan from the start of a hash list a small one in the order of its writes, if all nodes can.
-fn in_order_of_writes(command: Command, settings: &Settings) -> Command {
+/// Makes a scan from the start of a hash list a small one in the order of its writes.
+fn in_order_of_writes(command: Command) -> Command {
     match command {
-        Command::Scan { data_type: DataType::Hash, cursor: 0, limit, contents }
-            if settings.is_in_script || settings.has(Feature::RedisSettings) =>
-        {
+        Command::Scan { data_type: DataType::Hash, cursor: 0, limit, contents } => {
             Command::Fields { limit, contents }
         }
         other => other,
@@ -147,23 +144,18 @@ pub fn scan(settings: &Settings, arguments: &Arguments) -> PlanResult {
         }
     };
     let command = Command::Scan { data_type, cursor, limit: Some(limit), contents };
-    Plan::new(
-        settings,
-        &arguments[1],
-        in_order_of_writes(command, settings),
-        move |result, settings| {
-            let CommandResult::Members { members, next } = result else { return Reply::misfit() };
-            let mut list =
-                List::new(if contents { Layout::Flat } else { Layout::Names }, settings.version);
-            let glob = pattern.as_deref().map(Glob::new);
-            let is_wanted = |name: &Bytes| glob.as_ref().is_none_or(|it| it.matches(name));
-            members
-                .into_iter()
-                .filter(|(name, _)| is_wanted(name))
-                .for_each(|(name, it)| list.push(name, it));
-            Reply::Array(vec![Reply::text(next.unwrap_or(0).to_string()), list.finish()])
-        },
-    )
+    Plan::new(settings, &arguments[1], in_order_of_writes(command), move |result, settings| {
+        let CommandResult::Members { members, next } = result else { return Reply::misfit() };
+        let mut list =
+            List::new(if contents { Layout::Flat } else { Layout::Names }, settings.version);
+        let glob = pattern.as_deref().map(Glob::new);
+        let is_wanted = |name: &Bytes| glob.as_ref().is_none_or(|it| it.matches(name));
+        members
+            .into_iter()
+            .filter(|(name, _)| is_wanted(name))
+            .for_each(|(name, it)| list.push(name, it));
+        Reply::Array(vec![Reply::text(next.unwrap_or(0).to_string()), list.finish()])
+    })
 }
 
 /// The pattern, the size of the page, and whether contents are wanted.

@@ -136,8 +136,8 @@ pub fn auth(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 }
 
 fn client_name(name: &[u8]) -> Result<String, Reply> {
-    // Redis has the same rule. It also keeps out the zero byte, by which `wire::legacy` would take
-    // the end of a name for a TTL.
+    // Redis has the same rule. It also keeps out the zero byte, by which the end of a stored name
+    // would be taken for a TTL.
     if !name.iter().all(u8::is_ascii_graphic) {
         return Err(Reply::error(
             "Client names cannot contain spaces, newlines or special characters.",

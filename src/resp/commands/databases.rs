@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use ringdove_protocol::key::DEFAULT_BUCKET;
-use ringdove_protocol::ring::Feature;
 use ringdove_protocol::wire::{
     Basis, ClusterAnswer, ClusterRequest, Consistency, DeleteKeys, KeyBounds, KeyPage, KeyQuery,
     KeyTypes, Level, Question, Request, Response, TypedKey, TypedKeyPage,
@@ -39,12 +38,7 @@ pub fn select(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 /// `DBSIZE`. It lists the bucket, unless that is the default one and no other has a key. The count of
 /// the whole cluster is right then, and takes far less time.
 pub fn dbsize(settings: &mut Settings, _: &Arguments) -> StepResult {
-    let lists_in_order =
-        settings.switched_ring.as_ref().is_some_and(|(ring, _)| ring.has(Feature::SortedKeys));
-    if settings.bucket != DEFAULT_BUCKET
-        || !reads_all_buckets(settings)
-        || !lists_in_order
-        || settings.watch.is_some()
+    if settings.bucket != DEFAULT_BUCKET || !reads_all_buckets(settings) || settings.watch.is_some()
     {
         return count_from(settings, String::new(), 0);
     }
@@ -111,9 +105,8 @@ pub fn flushdb(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 fn flush_from(settings: &Settings, after: String, has_deleted: bool) -> StepResult {
     let is_first_page = after.is_empty();
     let query = KeyQuery { for_deletion: true, ..query(settings, b"*", after, KEYS_PAGE) };
-    let has_types = settings.reads_at_coordinator();
     Ok(Step::Ask(
-        if has_types { query.into_request(None) } else { Request::Question(query.into()) },
+        query.into_request(None),
         Box::new(move |answer, settings| {
             let TypedKeyPage { keys, next, .. } =
                 listed_with_types(answer, settings).map_err(|error| match error {
@@ -126,8 +119,7 @@ fn flush_from(settings: &Settings, after: String, has_deleted: bool) -> StepResu
                 return Ok(abandoned());
             }
             let has_deleted = has_deleted || !keys.is_empty();
-            let (plain, others) =
-                keys.into_iter().partition(|it| has_types && it.types == KeyTypes::PLAIN);
+            let (plain, others) = keys.into_iter().partition(|it| it.types == KeyTypes::PLAIN);
             let names =
                 |lines: Vec<TypedKey>| lines.into_iter().map(|it| it.info.key.into()).collect();
             let deleted = delete_together(settings, names(plain), names(others));
@@ -144,7 +136,7 @@ fn flush_from(settings: &Settings, after: String, has_deleted: bool) -> StepResu
 fn delete_together(settings: &mut Settings, plain: Vec<Bytes>, others: Vec<Bytes>) -> StepResult {
     let is_quorum = settings.write.level.is_none_or(|level| level == Level::Quorum);
     let has_options = Consistency { level: None, ..settings.write } != Consistency::default();
-    if plain.is_empty() || !is_quorum || has_options || !settings.has(Feature::Confirmations) {
+    if plain.is_empty() || !is_quorum || has_options {
         return delete_each(settings, plain, others);
     }
     let request = DeleteKeys { bucket: settings.bucket.clone(), keys: plain.clone() };

@@ -1,14 +1,10 @@
 //! The commands that read and change a key's TTL.
 //!
 //! `EXPIRE` and its relatives run their plan (`plan::read_and_write`), or else request a renewal.
-//! Both change the TTL of existing values without writing them. Until the cluster has switched on
-//! renewals, they write the values again instead, which can undo a concurrent `DEL` or `SET`.
+//! Both change the TTL of existing values without writing them.
 //!
 //! Not here: the syntax of times and conditions (`times`), and `GETEX` (`string`).
 
-use std::collections::BTreeSet;
-
-use bytes::Bytes;
 use ringdove_protocol::causality::Meta;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{
@@ -170,12 +166,6 @@ fn change(
     // write.
     read_first(settings, arguments, plan, move |got, settings| {
         let changes = conditions.hold_for(deadlines(&got)?, new);
-        if settings.switched_ring.is_none() {
-            if !changes {
-                return Ok(Step::Done(Reply::Number(0)));
-            }
-            return rewrite(settings, key, got, expiry, Reply::Number(1));
-        }
         // If the values are gone by now, this command counts as ordered before the write that
         // removed them. A renewal that will change nothing has the replicas confirm what was read.
         let reply = move |put: PutReply| {
@@ -197,44 +187,8 @@ pub(super) fn ask_for(
 }
 
 /// The deadline of each value of a key.
-pub(super) fn deadlines(got: &GetReply) -> Result<impl Iterator<Item = Option<u64>>, Reply> {
+fn deadlines(got: &GetReply) -> Result<impl Iterator<Item = Option<u64>>, Reply> {
     // This refuses an answer that leaves values out.
     newest(got)?;
     Ok(got.values.iter().map(|(_, value)| value.meta.expires_at()))
-}
-
-/// Writes all values of a key again with another TTL, and then replies. A deadline in the past
-/// deletes them.
-///
-/// The newest value is written last, and replaces all that were read. So it stays the newest, and
-/// no sibling is lost if the command fails halfway.
-pub(super) fn rewrite(
-    settings: &mut Settings,
-    key: Key,
-    got: GetReply,
-    expiry: Expiry,
-    reply: Reply,
-) -> StepResult {
-    let is_over = expiry.is_past(settings.now_ms);
-    let newest = newest(&got)?.map(|(_, value)| value.bytes.clone());
-    // Two clients that rewrite a value concurrently leave two copies of it. Skip duplicates, or
-    // their number would double each time.
-    let mut distinct: BTreeSet<&Bytes> = newest.iter().collect();
-    let others = got.values.iter().filter(|(_, value)| !is_over && distinct.insert(&value.bytes));
-    let mut beside = Vec::new();
-    for (_, value) in others {
-        let put = settings.put(key.clone(), Some(value.bytes.clone()), Basis::Blind);
-        beside.push(with_expiry(put, expiry, None, settings.now_ms)?);
-    }
-    Ok(Step::AskAll(
-        beside,
-        Box::new(move |answers, settings| {
-            answers.into_iter().try_for_each(|answer| written(answer).map(drop))?;
-            let value = newest.filter(|_| !is_over);
-            let expiry = if value.is_some() { expiry } else { Expiry::Never };
-            let put = settings.put(key, value, Basis::Context(got.context));
-            let put = with_expiry(put, expiry, None, settings.now_ms)?;
-            Ok(Step::Ask(put, Box::new(|answer, _| written(answer).map(|_| Step::Done(reply)))))
-        }),
-    ))
 }

@@ -61,9 +61,6 @@ pub fn plan_del(settings: &Settings, arguments: &Arguments) -> PlanResult {
 /// Deletes distinct keys. The reply counts those that existed.
 pub fn delete_keys(settings: &Settings, names: &[Bytes]) -> StepResult {
     let keys: Vec<Key> = names.iter().map(|key| settings.key(key)).collect::<Result<_, _>>()?;
-    if !settings.reads_at_coordinator() {
-        return read_then_delete(settings, keys);
-    }
     let delete = |key: &Key| read_and_write(settings, key.clone(), Command::Delete);
     Ok(Step::AskAll(
         keys.iter().map(delete).collect(),

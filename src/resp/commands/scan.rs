@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::{Feature, Level, MemberNumber, Partition, Token};
+use ringdove_protocol::ring::{Level, MemberNumber, Partition, Token};
 use ringdove_protocol::wire::{
     Answer, ClusterAnswer, KeyBounds, KeyPage, KeyQuery, Request, Response, TypedKeyPage,
 };
@@ -49,7 +49,7 @@ pub fn scan(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     // Request one key more, because the keys at the next cursor are left to the next page.
     let scan = Scan { pattern, wanted, limit: count.saturating_add(1), cursor, found: Vec::new() };
     let after = if cursor == 0 { String::new() } else { (cursor << LEFT_OUT).to_string() };
-    if cursor != 0 || !is_sorted(settings, &scan.pattern) {
+    if cursor != 0 || glob::prefix(&scan.pattern).is_empty() {
         return scan.ask(settings, after);
     }
     Ok(Step::Ask(
@@ -132,12 +132,8 @@ pub fn keys(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 
 /// Requests the next page of `KEYS`, until there is none.
 fn more(settings: &Settings, pattern: Bytes, after: String, mut found: Vec<Reply>) -> StepResult {
-    // The cluster may switch protocols between two pages, so the cursor tells the order of the rest.
-    let is_in_byte_order = match after.is_empty() {
-        true => is_sorted(settings, &pattern),
-        false => KeyPage::first_token(&after).is_none(),
-    };
-    let page = if is_in_byte_order { sorted_page } else { page };
+    // For all keys, token order is cheaper than byte order.
+    let page = if glob::prefix(&pattern).is_empty() { page } else { sorted_page };
     Ok(Step::Ask(
         page(settings, &pattern, after, KEYS_PAGE),
         Box::new(move |answer, settings| {
@@ -174,12 +170,6 @@ pub(super) fn page(settings: &Settings, pattern: &[u8], after: String, limit: u3
     Request::Question(query(settings, pattern, after, limit).into())
 }
 
-/// Whether the matches of a pattern are listed in byte order. For all keys, token order is cheaper.
-fn is_sorted(settings: &Settings, pattern: &[u8]) -> bool {
-    settings.switched_ring.as_ref().is_some_and(|(ring, _)| ring.has(Feature::SortedKeys))
-        && !glob::prefix(pattern).is_empty()
-}
-
 fn sorted_page(settings: &Settings, pattern: &[u8], after: String, limit: u32) -> Request {
     query(settings, pattern, after, limit).into_request(Some(KeyBounds::default()))
 }
@@ -211,7 +201,7 @@ pub(super) fn listed_with_types(
 /// Whether the connection's reads are local or available, and need none of these members. A list
 /// then has every key that such a read is sure to find, although it lacks a cluster-wide quorum.
 fn can_do_without(missing: &[String], settings: &Settings) -> bool {
-    let Some((ring, me)) = &settings.switched_ring else { return false };
+    let Some((ring, me)) = &settings.ring else { return false };
     let chosen = settings.reading();
     let policy = if chosen.level.is_none() { settings.policy() } else { Default::default() };
     let (local, available) = (chosen.local || policy.local, chosen.available || policy.available);
@@ -241,7 +231,7 @@ mod tests {
 
     /// A connection to member 1. Members 1 to 3 are in one zone, and 4 to 6 in another.
     fn connection(local: bool, available: bool) -> Settings {
-        let mut ring = ring_of((1..=6).map(member)).with_all_features();
+        let mut ring = ring_of((1..=6).map(member));
         for (member, zone) in ring.members.iter_mut().zip("aaabbb".chars()) {
             member.zone = zone.into();
         }
@@ -252,7 +242,7 @@ mod tests {
             it.available = available;
         });
         ring.policies.set(&"default".parse().expect("a bucket"), Some(policy));
-        Settings { switched_ring: Some((Arc::new(ring), MemberNumber(1))), ..Settings::new(1, 0) }
+        Settings { ring: Some((Arc::new(ring), MemberNumber(1))), ..Settings::new(1, 0) }
     }
 
     fn lists_without(settings: &mut Settings, missing: std::ops::RangeInclusive<u16>) -> bool {

@@ -42,12 +42,10 @@ impl ScriptEngine for Scripts {
             is_in_script: true,
             ..Settings::new(0, 0)
         };
-        let repeated = || vec![Bytes::copy_from_slice(key.key()); script.keys.into()];
-        let keys = keys.map_or_else(repeated, <[_]>::to_vec);
         let program = Program {
             bucket: key.bucket(),
             source: &script.source,
-            keys: &keys,
+            keys,
             arguments: &script.arguments,
         };
         let mut has_written = false;
@@ -56,7 +54,7 @@ impl ScriptEngine for Scripts {
             if let [name, channel, message] = &arguments[..]
                 && name.eq_ignore_ascii_case(b"PUBLISH")
             {
-                return outbox.publish(invocation, channel, message);
+                return outbox.publish(channel, message);
             }
             let value = match plan(script, key, &mut settings, &arguments) {
                 Ok(plan) => run_plan(plan, &settings, &mut |key, command| {
@@ -91,17 +89,7 @@ struct Outbox {
 
 impl Outbox {
     /// `PUBLISH`. Its reply is 0, because nobody has got the message yet.
-    fn publish(
-        &mut self,
-        invocation: ScriptInvocation<'_>,
-        channel: &Bytes,
-        message: &Bytes,
-    ) -> Result<ScriptValue, ScriptFailure> {
-        if invocation.keys.is_none() {
-            return Ok(refusal(ScriptValue::of(Reply::error(
-                "PUBLISH is not allowed from script until all nodes are upgraded",
-            ))));
-        }
+    fn publish(&mut self, channel: &Bytes, message: &Bytes) -> Result<ScriptValue, ScriptFailure> {
         if let Err(error) = check_message(channel, message) {
             return Ok(refusal(ScriptValue::of(error)));
         }

@@ -3,7 +3,6 @@
 //! A script travels to a replica of its key as one command. Not here: running it (`script_calls`).
 
 use bytes::Bytes;
-use ringdove_protocol::ring::Feature;
 use ringdove_protocol::wire::{
     ActivityQuery, ClusterRequest, Command, CommandResult, Request, Script, ScriptFailure,
 };
@@ -126,11 +125,7 @@ pub fn eval(settings: &Settings, arguments: &Arguments) -> PlanResult {
     };
     // A script without a key is routed by its digest, so that the same rights and limits apply.
     let key = keys.first().unwrap_or(&digest);
-    let script = Box::new(script);
-    let command = match settings.has(Feature::Transactions) {
-        true => Command::Eval { script, keys: keys.to_vec() },
-        false => Command::Script(script),
-    };
+    let command = Command::Eval { script: Box::new(script), keys: keys.to_vec() };
     Plan::new(settings, key, command, |result, _| match result {
         CommandResult::Script(encoded) => Reply::Raw(encoded),
         _ => Reply::misfit(),
@@ -145,7 +140,7 @@ pub fn script(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         (b"LOAD", [source]) => {
             forbids_writes(source)?;
             let digest = scripts.load(source, settings.now_ms)?;
-            return Ok(after_sharing(settings, Some(digest.clone()), Reply::text(digest)));
+            return Ok(after_sharing(Some(digest.clone()), Reply::text(digest)));
         }
         (b"EXISTS", digests @ [_, ..]) => {
             let exists = |digest: &Bytes| Reply::Number(scripts.get(digest).is_some().into());
@@ -153,7 +148,7 @@ pub fn script(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         }
         (b"FLUSH", modes) if modes.len() <= 1 && modes.iter().all(|mode| is_mode(mode)) => {
             scripts.flush(settings.now_ms);
-            return Ok(after_sharing(settings, None, Reply::OK));
+            return Ok(after_sharing(None, Reply::OK));
         }
         (b"FLUSH", _) => Reply::error("SCRIPT FLUSH only support SYNC|ASYNC option"),
         // A script ends by its limits long before a client could ask for that.
@@ -168,10 +163,7 @@ pub fn script(settings: &mut Settings, arguments: &Arguments) -> StepResult {
 
 /// Replies once the other members have this node's last flush and the script with this digest, because
 /// the client's next command may go to any of them. One that is late gets both when it is back.
-fn after_sharing(settings: &Settings, digest: Option<String>, reply: Reply) -> Step {
-    if !settings.has(Feature::RedisSettings) {
-        return Step::Done(reply);
-    }
+fn after_sharing(digest: Option<String>, reply: Reply) -> Step {
     let request = Request::Cluster(ClusterRequest::Activity(ActivityQuery::ShareScript(digest)));
     Step::Ask(request, Box::new(|_, _| Ok(Step::Done(reply))))
 }

@@ -17,7 +17,7 @@ use ringdove_protocol::wire::{
     Request, Response,
 };
 
-use super::expire::{ask_for, deadlines, last_to_expire, renewal, rewrite, sent, with_expiry};
+use super::expire::{ask_for, last_to_expire, renewal, sent, with_expiry};
 use super::key::{delete, gets, seen};
 use super::key_pages::in_pages;
 use super::times::{Expiry, SetOptions, Unit, getex_option, set_options};
@@ -71,8 +71,7 @@ fn read_then_set(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         let reply = if get { step::value(&got)? } else { Reply::OK };
         let old = last_to_expire(&got)?;
         // A read that finds nothing may have hidden a value whose TTL others have extended.
-        let kept = (expiry == Expiry::Kept && settings.reads_at_coordinator())
-            .then(|| old.map(KeptTtl::of_value).unwrap_or_default());
+        let kept = (expiry == Expiry::Kept).then(|| old.map(KeptTtl::of_value).unwrap_or_default());
         // Replace only what was read. With `GET`, a value that the reply does not report must not
         // be lost. With `KEEPTTL`, a change of the TTL must not count as seen.
         let basis = if get || kept.and(old).is_some() { seen(&got) } else { Basis::Overwrite };
@@ -304,12 +303,6 @@ fn read_then_renew(settings: &mut Settings, arguments: &Arguments) -> StepResult
         }
         let expiry = expiry?;
         let persists = expiry == Expiry::Never;
-        if settings.switched_ring.is_none() {
-            if got.values.is_empty() || persists && deadlines(&got)?.all(|at| at.is_none()) {
-                return Ok(Step::Done(reply));
-            }
-            return rewrite(settings, key, got, expiry, reply);
-        }
         // A value that was written after the read keeps its own TTL. A renewal that will change nothing
         // is sent too, so that the replicas confirm what was read.
         let mut renew = Renew { only: got.context, ..renewal(expiry, settings) };

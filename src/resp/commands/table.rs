@@ -709,9 +709,9 @@ pub struct Footprint {
     pub index: Option<usize>,
     /// Whether the answers to the command may contain values.
     pub reads: bool,
-    /// Whether the command changes a TTL, which needs a read on some nodes.
+    /// Whether the command changes a TTL.
     pub renews: bool,
-    /// Whether the command deletes its keys, which needs reads in a cluster with older nodes.
+    /// Whether the command deletes its keys.
     pub deletes: bool,
     /// Whether the command may change its keys.
     pub writes: bool,

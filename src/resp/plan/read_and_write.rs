@@ -3,7 +3,7 @@
 //! It is one request, so that no other write of its coordinator comes in between. A plain read
 //! followed by a plain write is not exact, but needs less: hints can serve both, and a replica that
 //! is full or behind can coordinate them. So the command takes that way if the one request is
-//! refused, and in a cluster with older nodes.
+//! refused.
 
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{Command, Commands, FailureCode, FailureReason, Request, Response};
@@ -24,9 +24,6 @@ pub struct ReadAndWrite {
 
 impl ReadAndWrite {
     pub fn start(self, settings: &mut Settings, arguments: &Arguments) -> StepResult {
-        if !settings.reads_at_coordinator() {
-            return (self.in_two_requests)(settings, arguments);
-        }
         let Plan { mut calls, .. } = (self.plan)(settings, arguments)?;
         let mut call = calls.pop().ok_or_else(Reply::misfit)?;
         let arguments = arguments.clone();

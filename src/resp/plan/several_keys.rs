@@ -68,7 +68,7 @@ fn readable<'a, 'w>(
     let mut found = BTreeMap::new();
     for Call { key, command, .. } in calls {
         // A script can read keys that it does not name, in its slot.
-        if key.is_serial() && matches!(command, Command::Script(_) | Command::Eval { .. }) {
+        if key.is_serial() && matches!(command, Command::Eval { .. }) {
             let slot = Token::of(key).slot();
             let is_near = |it: &Key| it.bucket() == key.bucket() && Token::of(it).slot() == slot;
             found.extend(watched.iter().filter(|(it, _)| is_near(it)));

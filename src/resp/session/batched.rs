@@ -5,7 +5,6 @@
 //! running it (`resp::batched`).
 
 use bytes::Bytes;
-use ringdove_protocol::ring::Feature;
 use ringdove_protocol::wire::{
     BatchTerms, BatchedCommand, BatchedReply, KeyAccess, Outcome, PutReply, Response,
 };
@@ -51,7 +50,7 @@ impl Session {
     /// Whether the connection's settings let its commands be batched.
     pub fn may_batch(&self) -> bool {
         let settings = &self.settings;
-        settings.has(Feature::Confirmations)
+        settings.ring.is_some()
             && self.next_bucket.is_none()
             && settings.transaction.is_none()
             && settings.watch.is_none()
@@ -68,11 +67,6 @@ impl Session {
     pub fn begin_batched(&mut self, command: &Batchable<'_>, now_ms: u64) -> Option<u64> {
         if self.backoff.to_skip > 0 {
             self.backoff.to_skip -= 1;
-            return None;
-        }
-        if !self.settings.has(Feature::BatchedLevels)
-            && self.batch_terms(command) != BatchTerms::QUORUM
-        {
             return None;
         }
         let lock = lock_of(command.key);

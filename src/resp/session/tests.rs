@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 use ringdove_protocol::causality::{Actor, Dot, DotSet, Meta, Value};
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::{BucketPolicy, Feature, MemberNumber, PROTOCOL_UNSWITCHED, Ring};
+use ringdove_protocol::ring::{BucketPolicy, MemberNumber};
 use ringdove_protocol::testing::rings::{member, ring_of};
 use ringdove_protocol::types::Content;
 use ringdove_protocol::wire::{
@@ -23,6 +23,8 @@ struct Model {
     values: BTreeMap<Key, Bytes>,
     out: Chunks,
     now_ms: u64,
+    /// Whether a command that reads and writes is refused as one request.
+    refuses_read_and_write: bool,
 }
 
 fn typed(line: &str) -> Arguments {
@@ -33,8 +35,8 @@ fn typed(line: &str) -> Arguments {
 }
 
 /// The view of the first of four nodes.
-fn view(protocol: u16) -> View {
-    let ring = Arc::new(Ring { protocol, ..ring_of((1..=4).map(member)) });
+fn view() -> View {
+    let ring = Arc::new(ring_of((1..=4).map(member)));
     View {
         me: ring.members[0].number,
         ring,
@@ -50,18 +52,15 @@ fn view(protocol: u16) -> View {
 
 impl Model {
     fn new() -> Self {
-        Model::with_protocol(Feature::NEWEST_PROTOCOL)
-    }
-
-    fn with_protocol(protocol: u16) -> Self {
         let mut session = Session::new(Settings::new(1, 1));
-        session.set_view(Some(&view(protocol)));
+        session.set_view(Some(&view()));
         Model {
             session,
             in_flight: Vec::new(),
             values: BTreeMap::new(),
             out: Chunks::default(),
             now_ms: 0,
+            refuses_read_and_write: false,
         }
     }
 
@@ -85,6 +84,13 @@ impl Model {
                     None => self.values.remove(&put.key),
                 };
                 written()
+            }
+            wire::Request::Operation(wire::Operation { action: Action::Commands(it), .. })
+                if it.is_read_and_write && self.refuses_read_and_write =>
+            {
+                Response::Failure(
+                    literal::NoReplicaReachable { level: wire::Level::Quorum }.build(),
+                )
             }
             wire::Request::Operation(wire::Operation {
                 key, action: Action::Commands(it), ..
@@ -160,13 +166,10 @@ proptest! {
     fn a_pipeline_ends_as_if_each_command_had_waited(
         commands in prop::collection::vec((0..FORMS.len(), "[abc]", "[abc]"), 1..40),
         choices in prop::collection::vec(any::<usize>(), 1..20),
-        protocol in prop_oneof![
-            Just(Feature::NEWEST_PROTOCOL),
-            PROTOCOL_UNSWITCHED..Feature::NEWEST_PROTOCOL,
-        ],
+        refuses_read_and_write: bool,
     ) {
-        let mut serial = Model::with_protocol(protocol);
-        let mut pipelined = Model::with_protocol(protocol);
+        let mut serial = Model { refuses_read_and_write, ..Model::new() };
+        let mut pipelined = Model { refuses_read_and_write, ..Model::new() };
         let mut choices = choices.into_iter().cycle();
         let mut choice = || choices.next().unwrap_or_default();
         for (number, (form, k, l)) in commands.into_iter().enumerate() {
@@ -216,11 +219,11 @@ fn a_series_of_writes_of_one_key_takes_two_requests() {
 
 #[test]
 fn a_bucket_with_history_gets_each_write_of_a_series() {
-    let mut ring = ring_of((1..=3).map(member)).with_all_features();
+    let mut ring = ring_of((1..=3).map(member));
     let policy = BucketPolicy::default().changed(|it| it.history_ms = Some(60_000));
     ring.policies.set(&"default".parse().expect("a pattern"), Some(policy));
     let mut model = Model::new();
-    model.session.settings.switched_ring = Some((Arc::new(ring), MemberNumber(1)));
+    model.session.settings.ring = Some((Arc::new(ring), MemberNumber(1)));
     (0..16).for_each(|value| model.send(&format!("SET k {value}")));
     for value in 0..16 {
         model.serve(0);
@@ -362,11 +365,10 @@ fn a_reply_waits_only_for_commands_that_have_arrived_with_its_own() {
     assert!(!is_deferred(&[("GET", 5), ("INCR", 5)]));
 }
 
-/// A session on one of four nodes whose ring has just switched on a feature, and 100 keys of which
-/// that node is a replica, or is not, as requested.
-fn with_feature(feature: Feature, is_replica: bool) -> (Model, Vec<String>) {
-    let view = view(feature.protocol());
-    let model = Model::with_protocol(feature.protocol());
+/// A session on one of four nodes, and 100 keys of which that node is a replica, or is not, as
+/// requested.
+fn with_keys(is_replica: bool) -> (Model, Vec<String>) {
+    let (view, model) = (view(), Model::new());
     let fits = |key: &String| {
         view.is_replica(Token::of_parts("default", key.as_bytes()).slot()) == is_replica
     };
@@ -374,31 +376,20 @@ fn with_feature(feature: Feature, is_replica: bool) -> (Model, Vec<String>) {
 }
 
 #[test]
-fn renewals_on_a_replica_do_not_wait_for_room_for_values() {
-    for (feature, is_replica) in [(Feature::Renewals, true), (Feature::Coordinator, false)] {
-        let (mut model, keys) = with_feature(feature, is_replica);
-        keys.iter().for_each(|key| model.send(&format!("EXPIRE {key} 10")));
-        assert_eq!(model.in_flight.len(), 100);
-    }
-}
-
-#[test]
-fn deletes_wait_for_room_for_values_only_if_they_read_them() {
-    for (feature, in_flight) in [(Feature::Coordinator, 100), (Feature::Renewals, 8)] {
-        let (mut model, keys) = with_feature(feature, true);
-        for line in keys.iter().map(|key| format!("DEL {key}")) {
-            if model.takes(&line) {
-                model.send(&line);
-            }
+fn renewals_and_deletes_do_not_wait_for_room_for_values() {
+    for is_replica in [true, false] {
+        for form in ["EXPIRE # 10", "DEL #"] {
+            let (mut model, keys) = with_keys(is_replica);
+            keys.iter().for_each(|key| model.send(&form.replace('#', key)));
+            assert_eq!(model.in_flight.len(), 100);
         }
-        assert_eq!(model.in_flight.len(), in_flight);
     }
 }
 
 #[test]
 fn a_command_is_one_request_and_a_read_and_a_write_only_if_that_is_refused() {
     for command in ["DEL k", "SET k v GET", "SET k v KEEPTTL", "EXPIRE k 9", "GETEX k PERSIST"] {
-        let (mut model, _) = with_feature(Feature::Coordinator, false);
+        let (mut model, _) = with_keys(false);
         model.send(command);
         let Some((number, wire::Request::Operation(operation))) = model.in_flight.pop() else {
             panic!("{command} is no operation")
@@ -418,7 +409,7 @@ fn a_command_is_one_request_and_a_read_and_a_write_only_if_that_is_refused() {
 
 #[test]
 fn a_keepttl_in_two_requests_is_marked_and_replaces_only_what_it_has_read() {
-    let (mut model, _) = with_feature(Feature::Coordinator, false);
+    let (mut model, _) = with_keys(false);
     model.send("SET k v KEEPTTL");
     let refusal = literal::NoReplicaReachable { level: wire::Level::Quorum }.build();
     let Response::GetReply(reply) = got(Some("old".into())) else { panic!("no reply") };
@@ -435,8 +426,10 @@ fn a_keepttl_in_two_requests_is_marked_and_replaces_only_what_it_has_read() {
 
 #[test]
 fn a_renewal_that_is_forwarded_names_the_values_of_a_read() {
-    let (mut model, keys) = with_feature(Feature::Renewals, false);
+    let (mut model, keys) = with_keys(false);
+    model.refuses_read_and_write = true;
     model.send(&format!("EXPIRE {} 10", keys[0]));
+    model.serve(0);
     let Some((number, wire::Request::Get(_))) = model.in_flight.pop() else { panic!("no read") };
     let Response::GetReply(reply) = got(Some("ann".into())) else { panic!("no reply") };
     let reply = Response::GetReply(GetReply { context: "token".into(), ..reply });
@@ -464,12 +457,14 @@ fn a_relative_expiry_is_sent_as_a_ttl_and_an_absolute_one_as_a_deadline() {
     ];
     for is_replica in [true, false] {
         for (form, deadline) in table {
-            let (mut model, keys) = with_feature(Feature::Renewals, is_replica);
+            let (mut model, keys) = with_keys(is_replica);
             model.now_ms = SENT_MS;
             model
                 .values
                 .insert(Key::new("default", keys[0].as_bytes()).expect("a key"), "v".into());
+            model.refuses_read_and_write = true;
             model.send(&form.replace('#', &keys[0]));
+            model.serve(0);
             if let [(_, wire::Request::Get(_))] = model.in_flight[..] {
                 model.serve(0);
             }

@@ -327,7 +327,7 @@ impl ControlLoop {
         }));
         self.hint_notice.update(&self.context);
         self.turn_notice.update(&self.context);
-        // Earlier releases never report their room, but right after a start nobody has.
+        // Right after a start, no member has reported its room yet.
         let unreported = (now < FIRST_REPORTS_TIME).then_some(0);
         let room = |member| {
             self.control.disk_room(member).map(|it| it.saturating_sub(growth)).or(unreported)
@@ -577,7 +577,7 @@ impl ControlLoop {
                 let usage = self.disk.measure();
                 let context = Arc::clone(&self.context);
                 let answer = async move {
-                    status.node_log.bytes = usage.await.key_file_bytes;
+                    status.node_log.bytes = usage.await.index_file_bytes;
                     reply(&context, origin, Response::Answer(Answer::Status(status)));
                 };
                 return rt::spawn(answer).detach();

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crossbeam_channel::Sender;
 use ringdove_control::{ControlState, Event};
-use ringdove_core::storage::{free_bytes, key_file_bytes};
+use ringdove_core::storage::{free_bytes, index_file_bytes};
 use ringdove_io::rt;
 
 use crate::server::data::data_directory::DataDirectory;
@@ -32,7 +32,7 @@ enum Job {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct DiskUsage {
     pub(super) free_bytes: Option<u64>,
-    pub(super) key_file_bytes: u64,
+    pub(super) index_file_bytes: u64,
 }
 
 /// The control loop's handle to the thread.
@@ -70,7 +70,7 @@ impl ControlDisk {
                 let path = directory.path();
                 let usage = DiskUsage {
                     free_bytes: free_bytes(path),
-                    key_file_bytes: key_file_bytes(path),
+                    index_file_bytes: index_file_bytes(path),
                 };
                 *measured.lock().unwrap_or_else(PoisonError::into_inner) = usage;
             }

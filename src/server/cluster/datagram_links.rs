@@ -347,8 +347,7 @@ async fn open(connected: io::Result<Stream>, timeout: Duration) -> Result<Stream
         return Ok(stream);
     }
     Err(match Greeting::decode(header, &body) {
-        // Earlier releases do not know the kind of the frame.
-        Ok(Greeting::Refused(refused)) if refused.why == Refusal::Malformed => Dialled::NeedsUdp,
+        Ok(Greeting::Refused(refused)) if refused.why == Refusal::Malformed => Dialled::NoNode,
         Ok(Greeting::Refused(_)) => Dialled::OtherSecret,
         Ok(Greeting::Hello(_) | Greeting::Welcome(_)) | Err(_) => Dialled::NoNode,
     })

@@ -296,8 +296,7 @@ impl LaneDialler {
         let link = stream.detach()?;
         let secret = link.secret;
         let (member, number, shards) = (self.route.member, self.number, welcome.shards);
-        let protocol = welcome.protocol;
-        let lane = NewLane { member, number, shards, protocol, link, guard: Some(guard) };
+        let lane = NewLane { member, number, shards, link, guard: Some(guard) };
         let (shard, _) = shards_of_lane(number, self.context.shards, shards);
         self.context.drivers[usize::from(shard)].complete(Completion::Lane(lane));
         (self.open, self.secret) = (Some(open), secret);

@@ -21,7 +21,7 @@ use rand::rngs::SysRng;
 use ringdove_control::ControlState;
 use ringdove_core::storage::{
     BackupError, BackupSummary, BackupWriter, CheckReport, Damage, DetailedCheckReport, MANIFEST,
-    Manifest, MetaFiles, Origin, examine, require_empty, restore_with,
+    Manifest, MetaFiles, Origin, examine, require_empty,
 };
 
 use super::node_note::{CONTROL, NODE, NodeNote, decode_node, encode_node, halves};
@@ -72,7 +72,7 @@ pub fn verify_backup(backup: &Path) -> Result<(CheckReport, Option<Coverage>), B
 /// Whether a directory is a backup or a copy of one, complete or not.
 pub fn is_backup(dir: &Path) -> bool {
     let node = MetaFiles::read(dir, NODE).ok().flatten().and_then(|node| decode_node(&node).ok());
-    // Backups of earlier releases are not marked. They are recognised by lacking the files that
+    // A backup without the mark is recognised by lacking the files that
     // every process leaves in a data directory.
     let was_used = ["lock", "notes.spare", "shard-0/lock"].iter().any(|it| dir.join(it).exists());
     node.is_some_and(|node| node.backup) || !was_used && dir.join("shard-0").is_dir()
@@ -169,7 +169,7 @@ fn check_and_restore(
     let notes =
         notes(decode_node(&note(backup, NODE)?).map_err(other_release_error(backup))?, manifest)?;
     let notes = Vec::from_iter(notes.iter().map(|(name, document)| (*name, document.as_slice())));
-    let written = restore_with(backup, manifest, data, &notes)?;
+    let written = ringdove_core::storage::restore(backup, manifest, data, &notes)?;
     Ok((checked, Some((written, coverage))))
 }
 

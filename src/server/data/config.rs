@@ -3,10 +3,12 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use ringdove_control::ConfigError;
 use ringdove_core::shard::ShardConfig;
 use ringdove_core::storage::{DirectoryError, Options, StoreError};
+use ringdove_protocol::timeouts::TimeoutFactor;
 use thiserror::Error;
 
 use super::syncer::SyncMode;
@@ -35,7 +37,7 @@ pub struct NodeConfig {
     pub data: PathBuf,
     /// The `host:port` of each node that founds the cluster. All founders use the same list. With
     /// an empty list the node founds a cluster of its own. A directory that already belongs to a
-    /// cluster stays in it, whatever this list says. With `NodeOptions::expect`, a seed may stand for
+    /// cluster stays in it, whatever this list says. With `expect`, a seed may stand for
     /// many nodes.
     pub seeds: Vec<String>,
     /// The node's display name. `None` means its address.
@@ -96,30 +98,63 @@ pub struct NodeConfig {
     pub salvage: bool,
     /// The simulated network links between the nodes of this process, for demos and tests.
     pub links: Links,
+    /// The `host:port` from which `advertise` was resolved. The node picks an address
+    /// of that name that works, resolves it again every few seconds, and informs the other members
+    /// when the address has changed.
+    pub advertised_name: Option<String>,
+    /// How many of the nodes behind `seeds` found a cluster, if there is none yet. A seed
+    /// may then be one name for all nodes. Fewer than twice as many nodes never found two clusters.
+    /// `None` means that each seed is one founder.
+    pub expect: Option<u16>,
+    /// The name of the cluster. The node founds and joins only with nodes of the same name. `None`
+    /// means the name that the data directory remembers, if any; an empty name makes it forget that.
+    pub cluster: Option<String>,
+    /// Whether this node keeps its cluster from switching to a newer protocol, so that members can
+    /// go back to the release that they ran before.
+    pub hold_protocol: bool,
+    /// Whether a node that joins replaces the member of its name, at whatever address, once that has
+    /// been down for 30 s. It does not join until then.
+    pub replace_by_name: bool,
+    /// Whether the node does not serve the browser console at `/console`.
+    pub no_console: bool,
+    /// Whether a node with restored or copied data joins its cluster although the member that the
+    /// data came from may still be running. Meant for a single start.
+    pub rejoin: bool,
+    /// How long a start with a damaged log waits for the other replicas to answer before it fails.
+    /// If they answer, the node salvages the log automatically. `None` means 3 s.
+    pub replica_wait: Option<Duration>,
+    /// The memory that the node divides among its parts, in bytes. `None` means all that the process
+    /// may use, so a program that needs much memory itself should set it.
+    pub memory: Option<u64>,
+    /// The timeout of a request that names none, instead of 5 s.
+    #[doc(hidden)]
+    pub default_timeout: Option<Duration>,
+    /// Multiplies the deadlines at which the node gives up. For tests.
+    #[doc(hidden)]
+    pub timeout_factor: TimeoutFactor,
 }
 
 /// The limits on queued work in each shard of a node. A request beyond them is refused as
 /// overloaded, before it has any effect.
 ///
-/// A limit in bytes that has its default value is lowered to fit the node's memory.
+/// A limit in bytes that is `None` is a share of the node's memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// The number of requests in flight, of all kinds.
     pub requests: usize,
     /// The bytes of keys and values in those requests. The same amount again may wait in the
     /// buffers of clients. Beyond that, large requests and replies wait for room.
-    pub request_bytes: u64,
+    pub request_bytes: Option<u64>,
     /// The bytes of hints kept for unreachable replicas.
-    pub hint_bytes: u64,
+    pub hint_bytes: Option<u64>,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        let shard = ShardConfig::default();
         Limits {
-            requests: shard.requests_max,
-            request_bytes: shard.request_bytes_max,
-            hint_bytes: shard.hint_bytes_max,
+            requests: ShardConfig::default().requests_max,
+            request_bytes: None,
+            hint_bytes: None,
         }
     }
 }
@@ -151,6 +186,17 @@ impl NodeConfig {
             keep_id: false,
             salvage: false,
             links: Links::new(),
+            advertised_name: None,
+            expect: None,
+            cluster: None,
+            hold_protocol: false,
+            replace_by_name: false,
+            no_console: false,
+            rejoin: false,
+            replica_wait: None,
+            memory: None,
+            default_timeout: None,
+            timeout_factor: TimeoutFactor::ONE,
         }
     }
 }
@@ -207,6 +253,21 @@ pub enum StartError {
         "control.note cannot be used: {0}; put back a copy of it, or start over with an empty directory"
     )]
     Control(String),
+    /// The cluster is too old for a rolling upgrade to this release, and a member still runs an older one.
+    #[error(
+        "{member} runs an older release, and this cluster is too old for a rolling upgrade to this one. Stop all nodes \
+         and start them with this release, or first finish a rolling upgrade to the previous release"
+    )]
+    NeedsFullStop {
+        /// The name of that member.
+        member: String,
+    },
+    /// The cluster is too old for a rolling upgrade to this release, so no node could go back.
+    #[error(
+        "this cluster is too old for a rolling upgrade, so --hold-protocol cannot keep the way back open. Take a \
+         backup, and start without that setting"
+    )]
+    CannotHoldProtocol,
     /// A directory cannot change its number of shards.
     #[error(
         "the data directory was made with {has} shards and cannot have {wanted}; leave the number \

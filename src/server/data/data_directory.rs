@@ -31,9 +31,7 @@ use ringdove_protocol::ring::NodeId;
 
 use super::config::StartError;
 use super::new_directory::{MissingParts, NewDirectory, SHARDS_MAX};
-use super::node_note::{
-    CONTROL, FORMAT, INDEX_FORMAT, NODE, NodeNote, decode_node, encode_node, format_for, halves,
-};
+use super::node_note::{CONTROL, NODE, NodeNote, decode_node, encode_node, format_for, halves};
 
 /// The space that is taken from a log for metadata on a full disk: the spare file and a few small
 /// files.
@@ -105,6 +103,7 @@ impl DataDirectory {
         let node = notes.load(NODE).map_err(unreadable)?;
         let control = notes.load(CONTROL).map_err(unreadable)?;
         let new = (node.is_none() && control.is_none()).then(|| missing.made(&notes));
+        let is_described = node.is_some();
         let found = control.as_deref().map(crc32c::crc32c);
         let (mut note, state) = match (node, control) {
             (None, control) => Self::make(&notes, control, shards)?,
@@ -129,9 +128,12 @@ impl DataDirectory {
             note.reached = manifest.logs.iter().map(|end| end.batch.0).collect();
         }
         let is_unchecked_backup = note.backup && note.reached.is_empty();
-        // New directories, and those from before restore detection, have no directory ID yet.
+        // New directories, and those of format 1, have no directory ID yet. The latter save it with
+        // their new format, so that a start that is refused leaves them unchanged.
         if note.directory == [0, 0] {
             note.directory = [random_u64()?, random_u64()?];
+        }
+        if !is_described {
             notes.save(NODE, &encode_node(&note)).map_err(unreadable)?;
         }
         let found = found.unwrap_or_else(|| crc32c::crc32c(&state.encode()));
@@ -262,8 +264,7 @@ impl DataDirectory {
     }
 
     fn save_note(&self) -> Result<(), StartError> {
-        let saved = self.notes.save(NODE, &encode_node(&self.current_note()));
-        saved.map_err(|why| StartError::Notes { dir: self.path.clone(), why })
+        self.notes.save(NODE, &encode_node(&self.current_note())).map_err(|why| self.failed(why))
     }
 
     /// Whether the restore-detection file shows that votes are missing, or that logs with these
@@ -352,9 +353,6 @@ impl DataDirectory {
             let end = self.last_end(ends);
             note_end(&mut self.note.ended, end);
         }
-        // This process may write what older releases misread, so they must refuse the directory
-        // from now on.
-        self.format.fetch_max(FORMAT, Ordering::Relaxed);
         self.note = self.current_note();
         self.note.actor_nonce = choice.actor_nonce();
         self.note.starts += 1;
@@ -406,7 +404,10 @@ impl DataDirectory {
             }
         };
         let shards = shards.unwrap_or_else(default_shards);
-        Ok((NodeNote { format: FORMAT, shards, ..NodeNote::default() }, state))
+        Ok((
+            NodeNote { format: format_for(state.protocol_needed()), shards, ..NodeNote::default() },
+            state,
+        ))
     }
 
     /// The path of the directory.
@@ -414,9 +415,24 @@ impl DataDirectory {
         &self.path
     }
 
-    /// Whether the shards may have the files of an index, which earlier releases do not know.
-    pub(in crate::server) fn may_have_index(&self) -> bool {
-        self.format.load(Ordering::Relaxed) >= INDEX_FORMAT
+    /// The error of a start that cannot write the directory's metadata files.
+    pub(in crate::server) fn failed(&self, why: io::Error) -> StartError {
+        StartError::Notes { dir: self.path.clone(), why }
+    }
+
+    /// Whether a release that cannot run on this state would still open the directory.
+    pub(in crate::server) fn needs_newer_format(&self, state: &ControlState) -> bool {
+        format_for(state.protocol_needed()) > self.format.load(Ordering::Relaxed)
+    }
+
+    /// Makes the releases that cannot run on this state refuse the directory, durably.
+    pub(in crate::server) fn raise_format(&self, state: &ControlState) -> io::Result<()> {
+        if self.needs_newer_format(state) {
+            let format = format_for(state.protocol_needed());
+            self.notes.save(NODE, &encode_node(&NodeNote { format, ..self.note.clone() }))?;
+            self.format.store(format, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// The node note with the current format. Saving `self.note` instead could undo a protocol
@@ -429,11 +445,7 @@ impl DataDirectory {
     pub(in crate::server) fn save_control(&self, state: &ControlState) -> io::Result<()> {
         // Older releases must refuse the directory before it holds anything that they would
         // misread.
-        let format = format_for(state.protocol_needed());
-        if format > self.format.load(Ordering::Relaxed).max(FORMAT) {
-            self.notes.save(NODE, &encode_node(&NodeNote { format, ..self.note.clone() }))?;
-            self.format.store(format, Ordering::Relaxed);
-        }
+        self.raise_format(state)?;
         let bytes = state.encode();
         let next = crc32c::crc32c(&bytes);
         // The restore-detection file is updated first, so that the directory never holds a state
@@ -543,7 +555,7 @@ mod tests {
             directory.save_control(&ControlState { protocol, ..state }).unwrap();
             decode_node(&directory.notes.load(NODE).unwrap().unwrap()).unwrap().format
         };
-        assert_eq!([start(0), start(0), start(7), start(0)], [3, 3, 4, 4]);
+        assert_eq!([start(0), start(0), start(12), start(0)], [8, 8, 9, 9]);
     }
 
     #[test]
@@ -574,11 +586,12 @@ mod tests {
             drop(directory);
             let opened = open();
             assert_eq!(opened.is_ok(), format <= NEWEST_FORMAT, "format {format}");
-            if let Ok((mut directory, _)) = opened {
+            if let Ok((mut directory, state)) = opened {
+                directory.raise_format(&state).unwrap();
                 directory.begin(None, &[LogEnd::default()], parameters).unwrap();
                 assert_eq!(
                     directory.note.format,
-                    format.max(FORMAT),
+                    format.max(NEWEST_FORMAT - 1),
                     "earlier releases refuse it from now on"
                 );
             }

@@ -19,7 +19,6 @@ pub(super) mod journal_file;
 mod new_directory;
 pub(super) mod node_note;
 pub(super) mod note_salvage;
-pub(super) mod options;
 pub(super) mod pool;
 pub(super) mod revoked;
 pub(super) mod salvaged;

@@ -8,31 +8,26 @@ use std::net::SocketAddr;
 
 use ringdove_core::storage::{Batch, ProcessEnd};
 use ringdove_protocol::pack::{pack, unpack};
-use ringdove_protocol::ring::PROTOCOL_UNSWITCHED;
 use ringdove_protocol::wire::PROTOCOL_MAX;
 use serde::{Deserialize, Serialize};
 
 /// The names of the metadata files, without the extension `.note`.
 pub(in crate::server) const NODE: &str = "node";
 pub(in crate::server) const CONTROL: &str = "control";
-/// The format of a directory before any protocol switch. From format 2 on a log may begin with a
-/// checkpoint, and from format 3 on any segment may have been removed. Earlier releases would take
-/// such logs for damaged.
-pub(in crate::server) const FORMAT: u16 = 3;
-/// The first format in which a shard has its index on the disk.
-pub(in crate::server) const INDEX_FORMAT: u16 = 5;
+/// The protocol of a directory is this much higher than its format.
+const PROTOCOL_ABOVE_FORMAT: u16 = 3;
 /// The newest format that this release opens.
 pub(crate) const NEWEST_FORMAT: u16 = format_for(PROTOCOL_MAX);
 
 /// The format of a directory that needs this protocol. Each protocol switch raises the format,
 /// because every release refuses a later format before it reads anything else.
 pub(in crate::server) const fn format_for(protocol: u16) -> u16 {
-    FORMAT + protocol.saturating_sub(PROTOCOL_UNSWITCHED)
+    protocol - PROTOCOL_ABOVE_FORMAT
 }
 
-/// The newest protocol whose data a directory of this format may hold; 0 before any switch.
+/// The newest protocol whose data a directory of this format may hold.
 pub(in crate::server) const fn protocol_of(format: u16) -> u16 {
-    if format > FORMAT { PROTOCOL_UNSWITCHED + format - FORMAT } else { 0 }
+    format + PROTOCOL_ABOVE_FORMAT
 }
 
 /// The directory's description of itself.
@@ -47,18 +42,17 @@ pub(in crate::server) struct NodeNote {
     pub(in crate::server) actor_nonce: u64,
     /// How often a node was started on the directory.
     pub(in crate::server) starts: u64,
-    /// The directory ID, which only copies of this directory share. Zeros in directories from
-    /// before restore detection.
+    /// The directory ID, which only copies of this directory share. Zeros in format 1.
     #[serde(default)]
     pub(in crate::server) directory: [u64; 2],
     /// How the processes under earlier actor IDs ended. A restore-detection file that names one of
     /// them is only stale, and shows no loss.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(in crate::server) ended: Vec<ProcessEnd>,
-    /// The node ID under which the last process started. Zeros in directories of earlier releases.
+    /// The node ID under which the last process started. Zeros if it was not recorded.
     #[serde(default)]
     pub(in crate::server) used_by: [u64; 2],
-    /// The address that the last process advertised; `None` in directories of earlier releases.
+    /// The address that the last process advertised, if it was recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::server) addr: Option<SocketAddr>,
     /// The last durable batch of each log when the node last started or stopped. A copy whose logs
@@ -122,7 +116,7 @@ mod tests {
     #[test]
     fn the_mark_of_a_restore_keeps_its_bytes_and_is_left_out_without_one() {
         let note = |restored| NodeNote {
-            format: FORMAT,
+            format: NEWEST_FORMAT,
             shards: 1,
             starts: 3,
             directory: [1, 2],

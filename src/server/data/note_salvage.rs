@@ -32,7 +32,6 @@ use super::new_directory::SHARDS_MAX;
 use super::node_note::{
     CONTROL, NODE, NodeNote, decode_node, encode_node, format_for, protocol_of,
 };
-use super::options::NodeOptions;
 use super::salvaged::{KEPT_NOTES, Loss};
 
 /// Whether a directory has logs, but its `node.note` or `control.note` is damaged or missing.
@@ -42,10 +41,7 @@ pub(crate) fn has_damaged_notes(dir: &Path) -> bool {
 }
 
 /// Replaces the damaged metadata files of a node's directory, if it has any.
-pub(in crate::server) fn salvage_notes(
-    config: &NodeConfig,
-    options: &NodeOptions,
-) -> Result<(), StartError> {
+pub(in crate::server) fn salvage_notes(config: &NodeConfig) -> Result<(), StartError> {
     let dir = &config.data;
     if !has_damaged_notes(dir) {
         return Ok(());
@@ -63,7 +59,7 @@ pub(in crate::server) fn salvage_notes(
     let mut random = UnwrapErr(SysRng);
     let state = match control.or_else(|| copy_in_restore_file(node.as_ref()?, config)) {
         Some(state) => state,
-        None if !has_other_seeds(config, options) => {
+        None if !has_other_seeds(config) => {
             let protocol = node.as_ref().map_or(PROTOCOL_MAX, |node| protocol_of(node.format));
             ControlState::detached_without_ring(protocol, &mut random)
         }
@@ -134,9 +130,9 @@ fn copy_in_restore_file(node: &NodeNote, config: &NodeConfig) -> Option<ControlS
     ControlState::decode(&file.state().ok()??).ok()
 }
 
-fn has_other_seeds(config: &NodeConfig, options: &NodeOptions) -> bool {
+fn has_other_seeds(config: &NodeConfig) -> bool {
     let own = config.advertise.unwrap_or(config.listen).to_string();
-    options.expect != Some(1) && config.seeds.iter().any(|seed| *seed != own)
+    config.expect != Some(1) && config.seeds.iter().any(|seed| *seed != own)
 }
 
 /// The state of the node that a backup is from, as it was before that node had a ring.

@@ -30,8 +30,7 @@ impl Loss {
     pub(in crate::server) fn save(&self, damaged: &Path) -> io::Result<()> {
         MetaFiles::open(damaged).map_err(io::Error::other)?.save(LOSS, &pack(self))
     }
-
-    /// The loss that is recorded beside these damaged files. Earlier releases recorded none.
+    /// The loss that is recorded beside these damaged files, if any.
     pub(in crate::server) fn load(damaged: &Path) -> io::Result<Option<Loss>> {
         let bytes = MetaFiles::read(damaged, LOSS)?;
         bytes

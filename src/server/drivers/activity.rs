@@ -43,10 +43,8 @@ impl Driver {
 
     /// Begins to answer a client's question.
     pub(in crate::server) fn gather_activity(&mut self, reply_to: Origin, query: ActivityQuery) {
-        // An older node would close the lane when it meets the query.
-        let Some(view) = self.lanes.view().filter(|view| view.ring.has(query.feature())) else {
-            let ability = "show what the clients of all nodes do";
-            return self.fail(reply_to, FailureReason::upgrade_incomplete(ability));
+        let Some(view) = self.lanes.view() else {
+            return self.fail(reply_to, FailureReason::NoRing);
         };
         let members = view.ring.members.iter().map(|it| it.number);
         let silent = BTreeSet::from_iter(members.filter(|it| *it != view.me));

@@ -64,7 +64,7 @@ pub(in crate::server) enum LaneState {
     Intact,
     /// A frame was lost, so the connection only waits to be closed.
     Lossy,
-    /// Another connection carries the lane to an earlier release now. Frames that are still in this
+    /// Another connection carries the lane now, after a frame was lost. Frames that are still in this
     /// one are dropped.
     Replaced,
 }
@@ -139,9 +139,6 @@ pub(in crate::server) struct Connection {
     tls: Option<Box<Tls>>,
     /// The other end.
     pub(in crate::server) role: Role,
-    /// The version of the native protocol that both ends speak. It means nothing for a Redis
-    /// client.
-    pub(in crate::server) protocol: u16,
     /// The secret under which the TLS handshake was made, if the caller named one.
     secret: Option<SecretId>,
     /// The rights of a client.
@@ -179,9 +176,9 @@ pub(in crate::server) struct Connection {
 
 impl Connection {
     /// A client's connection.
-    pub(in crate::server) fn client(client: NewClient, protocol: u16) -> Self {
+    pub(in crate::server) fn client(client: NewClient) -> Self {
         let in_flight = InFlightRequests::new(client.permit);
-        Connection::new(client.link, Role::Client(in_flight), client.access, protocol)
+        Connection::new(client.link, Role::Client(in_flight), client.access)
     }
 
     /// The connection of a client that speaks the Redis protocol.
@@ -189,17 +186,12 @@ impl Connection {
         let in_flight = InFlightRequests::new(client.permit);
         let first = std::mem::take(&mut client.link.read_ahead);
         let redis = RedisClient::new(Session::new(settings), in_flight, first);
-        Connection::new(
-            client.link,
-            Role::Redis(Box::new(redis)),
-            client.access,
-            wire::PROTOCOL_MAX,
-        )
+        Connection::new(client.link, Role::Redis(Box::new(redis)), client.access)
     }
 
     /// A member's connection.
     pub(in crate::server) fn lane(lane: NewLane, buffers: LaneBuffers) -> Self {
-        let NewLane { member, number, protocol, guard: lane_guard, .. } = lane;
+        let NewLane { member, number, guard: lane_guard, .. } = lane;
         let role = Lane {
             member,
             number,
@@ -215,10 +207,10 @@ impl Connection {
             checked_at: Instant::now(),
             _guard: lane_guard,
         };
-        Connection::new(lane.link, Role::Lane(role), Access::Unrestricted, protocol)
+        Connection::new(lane.link, Role::Lane(role), Access::Unrestricted)
     }
 
-    fn new(link: DetachedStream, role: Role, access: Access, protocol: u16) -> Self {
+    fn new(link: DetachedStream, role: Role, access: Access) -> Self {
         Connection {
             socket_id: SocketId::of(&link.socket),
             is_unresponsive: false,
@@ -227,7 +219,6 @@ impl Connection {
             tls: link.tls,
             secret: link.secret,
             role,
-            protocol,
             access,
             unparsed: link.read_ahead,
             to_skip: 0,
@@ -643,33 +634,13 @@ impl Connection {
         frame: &Frame<M>,
     ) -> Result<u64, WireError> {
         let before = self.out.size();
-        wire::encode_for(self.protocol, frame, self.out.last())?;
+        wire::encode(frame, self.out.last())?;
         Ok((self.out.size() - before) as u64)
-    }
-
-    /// Whether frames can be copied to the connection as the shard encodes them. Members of an
-    /// earlier release need some frames in another encoding.
-    pub(in crate::server) fn accepts_raw_frames(&self) -> bool {
-        match &self.role {
-            Role::Lane(_) => self.protocol >= wire::PROTOCOL_STORED_BESIDE,
-            Role::Client(_) => true,
-            Role::Redis(_) => false,
-        }
     }
 
     /// Queues a frame that is already encoded.
     pub(in crate::server) fn push(&mut self, frame: &[u8]) {
         self.out.last().extend_from_slice(frame);
-    }
-
-    /// Queues a failure that the shard has encoded for the newest protocol.
-    #[cold]
-    pub(in crate::server) fn push_failure(&mut self, frame: &[u8]) {
-        if self.protocol >= wire::PROTOCOL_FAILURE_REASONS {
-            self.push(frame);
-        } else {
-            wire::strip_failure_reason(frame, self.out.last());
-        }
     }
 
     /// The send buffer, to which the caller appends whole frames.

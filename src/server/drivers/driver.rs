@@ -544,8 +544,8 @@ impl Driver {
             }
             Completion::FenceActors(actors) => self.step(Event::Refuse(actors)),
             Completion::ActorRetired(old, new) => self.step(Event::Retire(old, new)),
-            Completion::Client(client, protocol) => {
-                self.add_if_authorised(Connection::client(client, protocol));
+            Completion::Client(client) => {
+                self.add_if_authorised(Connection::client(client));
             }
             Completion::Redis(client, id) => self.on_redis(client, id),
             Completion::Topology(topology) => self.on_topology(topology),

@@ -127,13 +127,9 @@ impl Driver {
         }
         let Some(at) = self.connection_to(member, wire::slot_of(frame)) else { return };
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-        if connection.accepts_raw_frames() {
-            connection.push(frame);
-            self.context.counters.frames_out.add_single_writer(1);
-            self.sockets.mark_dirty(at);
-        } else {
-            self.send(member, as_message(frame));
-        }
+        connection.push(frame);
+        self.context.counters.frames_out.add_single_writer(1);
+        self.sockets.mark_dirty(at);
     }
 
     fn deliver_reply(&mut self, origin: Origin, frame: &[u8]) {
@@ -158,13 +154,9 @@ impl Driver {
         }
         let Some(entry) = in_flight.end(origin.request) else { return };
         let took = self.now.elapsed.saturating_sub(entry.at);
-        let end = if wire::is_failure(frame) {
-            connection.push_failure(frame);
-            RequestOutcome::Refused
-        } else {
-            connection.push(frame);
-            RequestOutcome::Ok
-        };
+        connection.push(frame);
+        let end =
+            if wire::is_failure(frame) { RequestOutcome::Refused } else { RequestOutcome::Ok };
         let mailbox = &self.context.drivers[usize::from(self.context.number)];
         mailbox.timings().record_single_writer(entry.kind, end, took);
         mailbox.activity().slow_log.note(entry.answered(took, self.now.wall_ms));
@@ -243,7 +235,7 @@ fn is_copy_of_write(frame: &[u8]) -> bool {
     [Kind::Store, Kind::WriteBatch, Kind::Relay, Kind::Relayed].contains(&header.kind)
 }
 
-/// Decodes a frame for a receiver that cannot take the encoded bytes: an earlier release, another
+/// Decodes a frame for a receiver that cannot take the encoded bytes: a client of another
 /// protocol, or another thread.
 fn as_message<M: Content>(frame: &[u8]) -> Frame<M> {
     let header = wire::peek(frame).ok().flatten().expect("a shard writes whole frames");

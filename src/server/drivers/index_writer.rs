@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use crossbeam_channel::{Receiver, unbounded};
 use ringdove_core::storage::{IndexJob, IndexJobResult, Store};
-use ringdove_protocol::ring::{Feature, View};
 
 use crate::server::data::pool::Pool;
 use crate::server::state::driver_context::DriverContext;
@@ -37,16 +36,6 @@ impl IndexWriter {
         };
         let pool = Pool::new(format!("index-{shard}"), THREADS, run);
         IndexWriter { shard, pool, results, retry_at: None }
-    }
-
-    /// Lets the index have files once the cluster has switched protocols. Until then the directory
-    /// must stay readable for the previous release.
-    pub(super) fn on_view(&self, store: &mut Store, view: &View) {
-        if view.ring.has(Feature::SortedKeys)
-            && let Err(error) = store.move_index_to_disk()
-        {
-            log::error!("shard {}: the index stays in memory for now: {error}", self.shard);
-        }
     }
 
     /// The time of the next attempt after a failure.

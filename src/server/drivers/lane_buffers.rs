@@ -227,7 +227,6 @@ pub(super) struct FrameEncoder {
 #[derive(Debug)]
 struct LargeFrame {
     frame: Frame<Payload>,
-    protocol: u16,
     bytes: Bytes,
 }
 
@@ -236,17 +235,15 @@ impl FrameEncoder {
     pub(super) fn encode(
         &mut self,
         frame: &Frame<Payload>,
-        protocol: u16,
         memory: &LaneMemory,
     ) -> Result<Encoded<'_>, WireError> {
         if let Some(last) = &self.last_large
-            && last.protocol == protocol
             && last.frame == *frame
         {
             return Ok(Encoded::Large(last.bytes.clone()));
         }
         self.buffer.clear();
-        if let Err(error) = wire::encode_for(protocol, frame, &mut self.buffer) {
+        if let Err(error) = wire::encode(frame, &mut self.buffer) {
             self.buffer = Vec::new();
             return Err(error);
         }
@@ -256,7 +253,7 @@ impl FrameEncoder {
         let bytes = Bytes::from(std::mem::take(&mut self.buffer).into_boxed_slice());
         let _reservations = [&memory.all, &memory.large].map(|it| reserved(it, bytes.len()));
         let bytes = Bytes::from_owner(Counted { bytes, _reservations });
-        self.last_large = Some(LargeFrame { frame: frame.clone(), protocol, bytes: bytes.clone() });
+        self.last_large = Some(LargeFrame { frame: frame.clone(), bytes: bytes.clone() });
         Ok(Encoded::Large(bytes))
     }
 

@@ -29,7 +29,7 @@ impl Driver {
             self.close(old, "a newer connection replaces it");
             return false;
         };
-        let is_lossless = new.protocol >= LaneEnd::PROTOCOL && lane.state == LaneState::Intact;
+        let is_lossless = lane.state == LaneState::Intact;
         if !is_lossless {
             lane.state = LaneState::Replaced;
         }

@@ -50,7 +50,7 @@ impl Driver {
         let Some(header) = connection.announced_header() else { return false };
         let spec = HeaderSpec::of(header.kind).filter(|_| !connection.is_in_flight(header.request));
         let Some(spec) = spec else { return false };
-        self.shard.shed_request(&header, connection.protocol, connection.send_buffer());
+        self.shard.shed_request(&header, connection.send_buffer());
         connection.skip_frame();
         if let Some(room) = &mut connection.room {
             room.claim.cancel();
@@ -81,7 +81,7 @@ impl Driver {
             return all;
         }
         let timings = self.context.drivers[usize::from(self.context.number)].timings();
-        let (mut bytes, protocol) = (all, connection.protocol);
+        let mut bytes = all;
         // Any other frame ends the sequence. Invalid frames and duplicate IDs must get their errors
         // from the slow path.
         while let Ok(Some(header)) = wire::peek(bytes)
@@ -90,7 +90,7 @@ impl Driver {
             && wire::is_intact(&header, frame)
             && !connection.is_in_flight(header.request)
         {
-            self.shard.shed_request(&header, protocol, connection.send_buffer());
+            self.shard.shed_request(&header, connection.send_buffer());
             timings.record_single_writer(spec.label, RequestOutcome::Refused, Duration::ZERO);
             self.context.counters.client_frames.add_single_writer(1);
             self.context.counters.frames_out.add_single_writer(1);

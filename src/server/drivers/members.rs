@@ -35,7 +35,6 @@ const STUCK_AFTER: Duration = Duration::from_secs(5);
 impl Driver {
     /// Handles a new view from the control machine.
     pub(in crate::server) fn on_view(&mut self, view: View) {
-        self.index.on_view(self.shard.store_mut(), &view);
         let newly_down = self.lanes.newly_down(&view);
         let before = self.lanes.view.replace(view);
         self.lanes.closed_since_view.clear();
@@ -148,7 +147,6 @@ impl Driver {
         let spec = frame.message.spec();
         let Some(at) = self.connection_to(member, frame.slot) else { return };
         let Some(connection) = self.sockets.connections.get_mut(at) else { return };
-        let protocol = connection.protocol;
         let Some((lane, out)) = connection.as_lane_with_output() else { return };
         let memory = &self.context.memory.lanes;
         // These are judged before the frame itself counts, so that the first one always has room.
@@ -156,7 +154,7 @@ impl Driver {
         let refuses_large = memory.is_full_for_replies(lane.buffers.member());
         let before = out.size();
         let mut is_large = false;
-        match self.lane_flow.encoder.encode(&frame, protocol, memory) {
+        match self.lane_flow.encoder.encode(&frame, memory) {
             Ok(Encoded::Small(_)) if spec.is_bulk && lane.buffers.is_full_for_small_bulk(out) => {
                 return self.context.counters.frames_lost.increment();
             }

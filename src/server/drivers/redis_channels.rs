@@ -8,7 +8,7 @@
 //! Invariant: all messages of one driver take the same lane to a member, and the same queue from
 //! there, so they keep their order. Nothing here steps the shard. Not here: the commands (`resp`).
 
-use ringdove_protocol::ring::{Feature, MemberNumber};
+use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{Notification, Payload, Publish};
 
 use super::driver::Driver;
@@ -70,8 +70,7 @@ impl Driver {
     }
 
     fn send_to_members(&mut self, publish: &Publish) {
-        // An older node would close the lane when it meets the frame.
-        let Some(view) = self.lanes.view().filter(|view| view.ring.has(Feature::Types)) else {
+        let Some(view) = self.lanes.view() else {
             return;
         };
         let members = Vec::from_iter(view.peers.keys().copied().filter(|it| view.is_up(*it)));

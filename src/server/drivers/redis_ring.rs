@@ -4,7 +4,7 @@
 //! Invariant: a member gets each new script on an open lane, or with all others when its lane opens.
 //! Not here: the cache (`resp`), and `SCRIPT LOAD`, which waits for the members (`activity.rs`).
 
-use ringdove_protocol::ring::{Feature, MemberNumber, Ring};
+use ringdove_protocol::ring::{MemberNumber, Ring};
 use ringdove_protocol::wire::{ActivityMessage, SharedScripts};
 
 use super::connection::{Connection, Role};
@@ -17,13 +17,11 @@ impl Driver {
     /// Acts on the differences between the current ring and the one before it.
     pub(super) fn follow_ring(&mut self, before: Option<&Ring>) {
         let Some(ring) = self.lanes.view().map(|view| &view.ring) else { return };
-        let shares_scripts = |ring: &Ring| ring.has(Feature::RedisSettings);
-        let has_switched = shares_scripts(ring) && !before.is_some_and(shares_scripts);
         let mapped = ring.policies.redis().mapped();
         if before.is_none_or(|it| !it.policies.redis().mapped().eq(mapped)) {
             self.move_redis_clients();
         }
-        if has_switched {
+        if before.is_none() {
             self.send_all_scripts(|_| true);
         }
         self.answer_early_queries();
@@ -68,8 +66,7 @@ impl Driver {
         shared: &SharedScripts,
         is_chosen: impl Fn(MemberNumber) -> bool,
     ) {
-        // An older node would close the lane when it meets the frame.
-        let Some(view) = self.lanes.view().filter(|it| it.ring.has(Feature::RedisSettings)) else {
+        let Some(view) = self.lanes.view() else {
             return;
         };
         let slot = self.own_slot();

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use ringdove_io::rt;
 use ringdove_io::security::TokenError;
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::Feature;
 use ringdove_protocol::wire::{
     Activity, ActivityQuery, Answer, ClientFront, ClusterAnswer, ClusterRequest, FailureReason,
     MetricLabel, Options, PlacementInfo, Question, Request, RequestOutcome, Response, SideEffect,
@@ -259,8 +258,7 @@ pub(super) async fn ask_with_wait(
     let (kind, began) = (message.spec().label, Instant::now());
     let by_policy = message.takes_policy_options();
     let key = message.keyed().map(|it| (it.key.clone(), it.options.with_by_policy(by_policy)));
-    let is_serial = kind != MetricLabel::Watch
-        && message.requirement().is_some_and(|it| it.feature == Some(Feature::Serial));
+    let is_serial = message.is_serial();
     let reply = match Asked::start(context, message, wait) {
         Ok(mut asked) => {
             let reply = asked.reply(context).await;

@@ -111,7 +111,7 @@ pub(super) async fn of_members(context: &Arc<NodeContext>) -> Vec<MemberFigures>
     answers
 }
 
-/// The figures of another member. One of an earlier release, or without the HTTP front, has none.
+/// The figures of another member. One without the HTTP front has none.
 async fn fetch(context: &NodeContext, member: &Member) -> Option<Figures> {
     if !context.is_link_open(member.id) {
         return None;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_lite::future::zip;
 use ringdove_control::Severity;
-use ringdove_core::storage::{free_bytes, key_file_bytes};
+use ringdove_core::storage::{free_bytes, index_file_bytes};
 use ringdove_io::rt;
 use ringdove_protocol::wire::gossip::DiskState;
 use ringdove_protocol::wire::{
@@ -138,7 +138,7 @@ pub(super) async fn measure_disk(context: &NodeContext) -> Option<(Option<u64>, 
     let data = context.http.data().to_owned();
     let measured = rt::blocking(move || {
         let _permit = permit;
-        (free_bytes(&data), key_file_bytes(&data))
+        (free_bytes(&data), index_file_bytes(&data))
     });
     let timeout = SCRAPE_TIMEOUT * context.timeout_factor;
     let (free, key_files) = rt::timeout(timeout, measured).await.ok()?;
@@ -410,7 +410,7 @@ fn cluster(page: &mut Page, context: &NodeContext, status: &Status) {
     page.gauge("ringdove_failures_tolerated", help, &[(&[], status.survives)]);
     if let Some(ring) = context.ring() {
         page.gauge("ringdove_ring_epoch", "The epoch of the ring.", &[(&[], ring.epoch.0)]);
-        let help = "The protocol that the cluster has switched to; 0 before the first switch.";
+        let help = "The protocol that the cluster has switched to.";
         page.gauge("ringdove_ring_protocol", help, &[(&[], ring.protocol)]);
         let moving = ring.partitions.iter().filter(|at| at.change.is_some() || at.goal.is_some());
         let help = "Partitions that are rebalancing, or wait for it.";

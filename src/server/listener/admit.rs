@@ -15,9 +15,7 @@ use std::time::Duration;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use ringdove_io::rt;
 use ringdove_io::security::Stream;
-use ringdove_protocol::wire::{
-    Denial, Greeting, Hello, Kind, Purpose, Refusal, Refused, Welcome, legacy,
-};
+use ringdove_protocol::wire::{Denial, Greeting, Hello, Kind, Purpose, Refusal, Refused, Welcome};
 
 use super::observers::{OBSERVER_NAME, Observer, ObserverFront};
 use super::slots::Slot;
@@ -253,11 +251,10 @@ async fn greet(
             };
             context.clock.wait_until_checked().await;
             rt::end_when_unheard(stream.socket())?;
-            let protocol = welcome.protocol;
             greet::write(&mut stream, &Greeting::Welcome(welcome)).await?;
             let number = lane_number((to_shard, context.shards), (shard, shards));
             let link = stream.detach()?;
-            let lane = NewLane { member, number, shards, protocol, link, guard: None };
+            let lane = NewLane { member, number, shards, link, guard: None };
             context.drivers[usize::from(to_shard)].complete(Completion::Lane(lane));
             Ok(None)
         }
@@ -273,7 +270,7 @@ async fn greet(
 /// The rights of a native client, from the token in its hello.
 fn access_of(access: Access, hello: &Hello, context: &NodeContext) -> Result<Access, Refused> {
     if !context.fronts.native {
-        return Err(Refused::new(Refusal::Other, legacy::NATIVE_CLOSED));
+        return Err(Refused::new(Refusal::Other, ringdove_protocol::wire::NATIVE_CLOSED));
     }
     if !access.is_unauthenticated() {
         return Ok(access);
@@ -295,13 +292,12 @@ async fn admit_client(
 ) -> io::Result<()> {
     let patience = hello.patience_ms.map(|ms| Duration::from_millis(ms.into()));
     context.startup_gate.wait(patience).await;
-    let protocol = welcome.protocol;
     greet::write(&mut stream, &Greeting::Welcome(welcome)).await?;
     if let Purpose::Client { name } = &hello.purpose {
         log::debug!("client {name:?} is connected");
     }
     let client = NewClient::new(stream, access, permit)?;
-    context.drivers[driver % context.drivers.len()].complete(Completion::Client(client, protocol));
+    context.drivers[driver % context.drivers.len()].complete(Completion::Client(client));
     Ok(())
 }
 

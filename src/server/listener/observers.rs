@@ -76,7 +76,6 @@ async fn serve_native(
     welcome: Welcome,
     context: &NodeContext,
 ) -> io::Result<()> {
-    let protocol = welcome.protocol;
     greet::write(&mut stream, &Greeting::Welcome(welcome)).await?;
     loop {
         let (header, body) = greet::read_frame(&mut stream).await?;
@@ -87,8 +86,7 @@ async fn serve_native(
             false => answer(frame.message, access, context).await?,
         };
         let mut bytes = Vec::new();
-        wire::encode_for(protocol, &frame_of(request, response), &mut bytes)
-            .map_err(io::Error::other)?;
+        wire::encode(&frame_of(request, response), &mut bytes).map_err(io::Error::other)?;
         stream.write_all(&bytes).await?;
         stream.flush().await?;
     }

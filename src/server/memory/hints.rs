@@ -82,7 +82,7 @@ mod tests {
         let keeps = |kept| HintMemory { kept, ..HintMemory::default() };
         assert_eq!(one.limits(&budgets, keeps(2_000)).kept, 3_000);
         assert_eq!(other.limits(&budgets, keeps(100)).kept, 1_000);
-        // An earlier release may have stored more than the limit.
+        // A process with a higher limit may have stored more.
         assert_eq!(one.limits(&budgets, keeps(9_000)).kept, 9_000);
         assert_eq!(other.limits(&budgets, keeps(100)).kept, 100);
     }

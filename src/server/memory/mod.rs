@@ -24,8 +24,7 @@ pub(super) use hints::HintShare;
 pub(super) use table::MemoryPart;
 use table::MemorySettings;
 
-use super::data::config::{Limits, NodeConfig};
-use super::data::options::NodeOptions;
+use super::data::config::NodeConfig;
 
 /// The budgets of one node.
 #[derive(Debug)]
@@ -58,21 +57,16 @@ impl NodeMemory {
     pub(super) const SHARD_BYTES: u64 = table::SHARD_BYTES;
 
     /// Divides the memory of a node by the table.
-    pub(super) fn divide(config: &NodeConfig, options: &NodeOptions, shards: u16) -> Self {
-        // `Limits` is released with plain numbers, so its defaults stand for "not set".
+    pub(super) fn divide(config: &NodeConfig, shards: u16) -> Self {
         let limits = config.limits;
-        let defaults = Limits::default();
-        let changed = |bytes: u64, default: u64| (bytes != default).then_some(bytes);
-        let total = options.memory.or_else(process::available_bytes);
+        let total = config.memory.or_else(process::available_bytes);
         let settings = MemorySettings {
             total,
             counts_reserved: total == process::reservable_bytes(),
             shards,
             key_memory: config.key_memory,
-            request_bytes: options
-                .request_bytes
-                .or(changed(limits.request_bytes, defaults.request_bytes)),
-            hint_bytes: options.hint_bytes.or(changed(limits.hint_bytes, defaults.hint_bytes)),
+            request_bytes: limits.request_bytes,
+            hint_bytes: limits.hint_bytes,
         };
         let budgets = MemoryPart::ALL.map(|part| Budget::new(settings.limit(part)));
         let client_buffers = ClientBuffers::new(&budgets[MemoryPart::ClientBuffers as usize]);

@@ -90,7 +90,7 @@ impl MemoryPart {
             MemoryPart::UnsavedIndex => Share { divisor: 16, least: 0, most: u64::MAX },
             MemoryPart::LogTail => Share { divisor: 64, least: 0, most: 32 * MIB },
             MemoryPart::Requests => Share { divisor: 16, least: 32 * MIB, most: 256 * MIB },
-            // Only five eighths are for unfinished requests, of which releases up to 0.1.3 take 256 MiB.
+            // Only five eighths are for unfinished requests, and those may take 256 MiB.
             MemoryPart::ClientBuffers => Share { divisor: 16, least: 32 * MIB, most: 512 * MIB },
             MemoryPart::Lanes => Share { divisor: 16, least: 48 * MIB, most: 256 * MIB },
             MemoryPart::Hints => Share { divisor: 16, least: 0, most: 1024 * MIB },

@@ -4,6 +4,7 @@
 //! durable and replayed every shard's log. However a node stops, its next start resumes its place
 //! in the cluster.
 
+mod full_stop;
 #[cfg(feature = "cli")]
 mod own_status;
 mod peers;
@@ -39,7 +40,6 @@ use super::data::config::{NodeConfig, StartError};
 use super::data::data_directory::{DataDirectory, StartParameters};
 use super::data::growth::LogGrowth;
 use super::data::note_salvage::salvage_notes;
-use super::data::options::NodeOptions;
 use super::data::syncer::SyncMode;
 use super::data::watchdog::{self, Progress, Report, WatchdogHandle, Watched};
 use super::listener::{accept, vanished};
@@ -116,15 +116,10 @@ impl Node {
     /// serves requests once it has a ring: at once without seeds, and otherwise when it has joined a
     /// cluster, or founded one a few seconds after it has heard from all founders.
     pub fn start(config: NodeConfig) -> Result<Node, StartError> {
-        Node::start_with(config, NodeOptions::default())
-    }
-
-    /// Starts a node like [`Node::start`], with further settings.
-    pub fn start_with(config: NodeConfig, options: NodeOptions) -> Result<Node, StartError> {
         let notices = Notices::default();
         let secrets = Arc::new(NodeSecrets::open(&config, &notices)?);
         if config.salvage {
-            salvage_notes(&config, &options)?;
+            salvage_notes(&config)?;
         }
         let (mut directory, mut state) = DataDirectory::open(&config.data, config.shards)?;
         let restore_file = directory.restore_file(config.pages.as_deref())?;
@@ -132,22 +127,22 @@ impl Node {
         // other members.
         let (tcp, udp, addr) =
             listen(config.listen).map_err(|why| StartError::Listen { addr: config.listen, why })?;
-        let advertised_name = options.advertised_name.as_deref();
+        let advertised_name = config.advertised_name.as_deref();
         let advertise =
             Listener(addr).first_address(&config, advertised_name, directory.last_address())?;
         if config.advertise.is_some_and(|given| given != advertise) {
             secrets.add_address(advertise.ip());
         }
         // The startup may change the directory, so the wrong one must be refused before.
-        state.check_cluster_name(options.cluster.as_deref())?;
+        state.check_cluster_name(config.cluster.as_deref())?;
         let name = config.name.clone().unwrap_or_else(|| advertise.to_string());
         let control = ControlConfig {
             name: name.clone(),
             advertise,
             zone: config.zone.clone(),
             seeds: config.seeds.clone(),
-            expect: options.expect,
-            cluster: options.cluster.clone(),
+            expect: config.expect,
+            cluster: config.cluster.clone(),
             copies: config.copies,
             shards: directory.shards,
         };
@@ -160,13 +155,12 @@ impl Node {
             secrets.follow_ring(ring);
         }
         let mut datagrams =
-            Datagrams::new(udp, advertise, &secrets, config.links.clone(), options.timeout_factor);
+            Datagrams::new(udp, advertise, &secrets, config.links.clone(), config.timeout_factor);
         let peers =
             Peers { datagrams: &mut datagrams, secrets: &secrets, config: &control, listens: addr };
-        let memory = Arc::new(NodeMemory::divide(&config, &options, directory.shards));
+        let memory = Arc::new(NodeMemory::divide(&config, directory.shards));
         let startup = Startup {
             config: &config,
-            options: &options,
             memory: &memory,
             directory: &mut directory,
             state: &mut state,
@@ -185,11 +179,11 @@ impl Node {
             secrets.warn_of_restore();
         }
         let mut control = Control::new(control, state, rand::rng().random())?;
-        control.set_hold_protocol(options.hold_protocol);
+        control.set_hold_protocol(config.hold_protocol);
         // If a member has the name of a node that has left, it is the one that replaced that node.
-        control.set_replace_by_name(options.replace_by_name && !had_left);
+        control.set_replace_by_name(config.replace_by_name && !had_left);
         control.set_own_disk(has_own_disk);
-        control.set_timeout_factor(options.timeout_factor);
+        control.set_timeout_factor(config.timeout_factor);
         control.set_listen_addr(addr);
         control.set_redis_off(!config.fronts.redis);
         let clock = Clock::start_for(&mut control);
@@ -216,7 +210,7 @@ impl Node {
             notices,
             fronts: config.fronts,
             #[cfg(feature = "http")]
-            http: super::state::http_state::HttpState::of(&config, &options),
+            http: super::state::http_state::HttpState::of(&config),
             memory,
             connections: TaskConnections::new(),
             control: control_mailbox,
@@ -225,9 +219,9 @@ impl Node {
             closed: AtomicBool::new(false),
             is_unreached: AtomicBool::new(false),
             standing: Mutex::default(),
-            startup_gate: StartupGate::new(FIRST_CONTACT_TIMEOUT * options.timeout_factor),
+            startup_gate: StartupGate::new(FIRST_CONTACT_TIMEOUT * config.timeout_factor),
             progress: Progress::new(directory.shards),
-            timeout_factor: options.timeout_factor,
+            timeout_factor: config.timeout_factor,
             clock,
             clock_offsets: Mutex::default(),
             first_client_id: rand::random_range(1..1 << 52),
@@ -247,7 +241,7 @@ impl Node {
             }),
             simulated_pause: Box::new(move || links.delay(advertise).unwrap_or_default()),
             writes_wait_for_fsync: config.sync == SyncMode::Always,
-            timeout_factor: options.timeout_factor,
+            timeout_factor: config.timeout_factor,
         };
         let mailbox = context.control.clone();
         let watchdog = watchdog::start(watched, move |report| match report {
@@ -255,14 +249,7 @@ impl Node {
             Report::DiskWasSlow => mailbox.disk_was_slow(),
             Report::Delayed(cause, delay) => mailbox.delayed(cause, delay),
         })?;
-        let default_timeout = options.default_timeout;
-        let start = DriverStart {
-            actor_nonce,
-            restore_file,
-            is_return: was_member,
-            default_timeout,
-            hint_bytes: options.hint_bytes,
-        };
+        let start = DriverStart { actor_nonce, restore_file, is_return: was_member };
         let drivers = spawn_drivers(&context, start, &config, prepared, &failing)?;
         let control_loop = ControlLoop {
             control,
@@ -292,7 +279,7 @@ impl Node {
             watch.disarm();
         })?;
         let (accept, watched) = (accept::run(tcp, Arc::clone(&context)), Arc::clone(&context));
-        let name = Listener(addr).follow(Arc::clone(&context), options.advertised_name.clone());
+        let name = Listener(addr).follow(Arc::clone(&context), config.advertised_name.clone());
         let secrets = async move { watched.secrets.watch().await };
         let vanished = vanished::watch(addr, Arc::clone(&context));
         // The background tasks share one handle, so that a stop cancels all of them at once.

@@ -13,12 +13,12 @@ use ringdove_core::storage::{
     DirectoryError, IndexOptions, LogEnd, Options, RealDisk, RestoreFile, Store, StoreError,
 };
 
+use super::full_stop;
 use super::peers::Peers;
 use super::salvage::{REPLICA_WAIT, SalvageDecision, await_replicas, salvage_shard};
 use crate::server::actor_gc::fence_retired_actors;
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::data::data_directory::{DataDirectory, LastState};
-use crate::server::data::options::NodeOptions;
 use crate::server::data::syncer::SyncMode;
 use crate::server::drivers::driver::poll;
 use crate::server::memory::{MemoryPart, NodeMemory};
@@ -39,7 +39,6 @@ pub(super) struct PreparedDriver {
 /// A node between locking its directory and serving.
 pub(super) struct Startup<'a> {
     pub(super) config: &'a NodeConfig,
-    pub(super) options: &'a NodeOptions,
     pub(super) memory: &'a NodeMemory,
     pub(super) directory: &'a mut DataDirectory,
     pub(super) state: &'a mut ControlState,
@@ -53,6 +52,11 @@ impl Startup<'_> {
         mut self,
         mut restore_file: Option<RestoreFile>,
     ) -> Result<(Vec<PreparedDriver>, Option<RestoreFile>), StartError> {
+        if self.directory.needs_newer_format(self.state) {
+            full_stop::check(self.config, self.state, &mut self.peers)?;
+            // Opening a shard already writes what older releases would misread.
+            self.directory.raise_format(self.state).map_err(|why| self.directory.failed(why))?;
+        }
         let mut prepared = self.open_shards()?;
         if self.state.is_freshly_detached() {
             for PreparedDriver { store, .. } in &prepared {
@@ -74,7 +78,7 @@ impl Startup<'_> {
         }
         // The operator has said not to wait for the original to be gone. A node that has left has
         // no original among the members.
-        if self.options.rejoin || is_back {
+        if self.config.rejoin || is_back {
             self.state.set_predecessor(None);
         }
         self.directory.set_address(advertise);
@@ -86,7 +90,7 @@ impl Startup<'_> {
     fn open_shards(&mut self) -> Result<Vec<PreparedDriver>, StartError> {
         let (config, last_actor_nonce) = (self.config, self.directory.last_actor_nonce());
         let index = IndexOptions {
-            is_on_disk: self.directory.may_have_index(),
+            is_on_disk: true,
             // An ordinary start does not read the old segments, and would miss their damage.
             is_rebuilt: config.salvage,
             memory: self.memory.per_shard(MemoryPart::KeyCache),
@@ -117,7 +121,7 @@ impl Startup<'_> {
             // replicas can supply them.
             if decided.is_none() {
                 let timeout =
-                    self.options.replica_wait.unwrap_or(REPLICA_WAIT * self.options.timeout_factor);
+                    self.config.replica_wait.unwrap_or(REPLICA_WAIT * self.config.timeout_factor);
                 await_replicas(&mut self.peers, self.state, timeout).map_err(|reason| {
                     StartError::Store { shard, why: damaged(format!("{why}; {reason}")) }
                 })?;
@@ -308,8 +312,7 @@ fn give_up_id(
 }
 
 fn save(directory: &DataDirectory, state: &ControlState) -> Result<(), StartError> {
-    let saved = directory.save_control(state);
-    saved.map_err(|why| StartError::Notes { dir: directory.path().to_owned(), why })
+    directory.save_control(state).map_err(|why| directory.failed(why))
 }
 
 /// Records in each log that durable data is missing. This must happen before the restore-detection

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use rand::RngExt;
 use ringdove_core::shard::ShardConfig;
@@ -47,15 +46,12 @@ pub(super) struct DriverStart {
     pub(super) restore_file: Option<RestoreFile>,
     /// Whether the node was a member before, so that other members have coordinated its keys meanwhile.
     pub(super) is_return: bool,
-    pub(super) default_timeout: Option<Duration>,
-    /// Overrides the limit of the configuration.
-    pub(super) hint_bytes: Option<u64>,
 }
 
 /// Starts the drivers' threads.
 pub(super) fn spawn_drivers(
     context: &Arc<NodeContext>,
-    DriverStart { actor_nonce, restore_file, is_return, default_timeout, hint_bytes }: DriverStart,
+    DriverStart { actor_nonce, restore_file, is_return }: DriverStart,
     config: &NodeConfig,
     prepared: Vec<PreparedDriver>,
     failing: &async_channel::Sender<String>,
@@ -97,7 +93,10 @@ pub(super) fn spawn_drivers(
             seed: rand::rng().random(),
             requests_max: config.limits.requests,
             request_bytes_max: context.memory.request_bytes_max,
-            hint_bytes_max: hint_bytes.unwrap_or(config.limits.hint_bytes),
+            hint_bytes_max: config
+                .limits
+                .hint_bytes
+                .unwrap_or(ShardConfig::default().hint_bytes_max),
             key_memory_max: context.memory.per_shard(MemoryPart::KeyCache),
             orders_bytes_max: defaults
                 .orders_bytes_max
@@ -106,7 +105,7 @@ pub(super) fn spawn_drivers(
             journal_bytes_max: context.memory.per_shard(MemoryPart::Journals),
             delete_log_bytes_max: context.memory.per_shard(MemoryPart::DeleteLog),
             copy_bytes_max: context.memory.per_shard(MemoryPart::Copies),
-            timeout_default: default_timeout.unwrap_or(defaults.timeout_default),
+            timeout_default: config.default_timeout.unwrap_or(defaults.timeout_default),
             ..defaults
         };
         let mut driver = Driver::new(driver_context, (one.poll, one.inbox), one.store, shard)?;

@@ -95,8 +95,8 @@ pub(in crate::server) enum Completion {
     EndWaits(Arc<[Origin]>),
     /// A shard's part of a page of changes that this driver gathers.
     FeedPart(Origin, FeedPart),
-    /// A client of the native protocol, and the protocol version that the handshake agreed on.
-    Client(NewClient, u16),
+    /// A client of the native protocol.
+    Client(NewClient),
     /// A Redis client has connected. The number is its client ID.
     Redis(NewClient, u64),
     /// The nodes to name to Redis clients have changed.
@@ -157,8 +157,6 @@ pub(in crate::server) struct NewLane {
     pub(in crate::server) number: u16,
     /// How many shards the member has.
     pub(in crate::server) shards: u16,
-    /// The protocol that both ends speak.
-    pub(in crate::server) protocol: u16,
     /// The connection.
     pub(in crate::server) link: DetachedStream,
     /// Dropped with the lane, which tells the dialling task to dial again.

@@ -12,7 +12,7 @@ use ringdove_protocol::ring::{MemberNumber, Ring};
 use ringdove_protocol::units::until_caught_up;
 use ringdove_protocol::wire::{
     Answer, ClusterAnswer, FailureReason, Finding, HintStats, LogStats, Question, RecoveryState,
-    Response, SiblingInfo, SiblingList, Status, TypedKeyPage, legacy,
+    Response, SiblingInfo, SiblingList, Status, TypedKeyPage,
 };
 
 /// The questions for which one driver is gathering answers. Their number is bounded by the clients'
@@ -307,7 +307,7 @@ fn conflicts_not_final(sum: &Gathered, ring: Option<&Ring>) -> Option<Finding> {
     (!members.is_empty()).then(|| Finding {
         grade: Severity::Note.name().to_owned(),
         code: "conflicts-not-final".to_owned(),
-        what: legacy::not_final_sentence(&until_caught_up(&members)),
+        what: ringdove_protocol::wire::not_final_sentence(&until_caught_up(&members)),
         since_ms: None,
         members,
         next: String::new(),

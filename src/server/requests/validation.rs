@@ -7,7 +7,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Epoch, Token};
 use ringdove_protocol::wire::{
     ActivityQuery, Basis, ClusterRequest, DeleteKeys, FailureReason, Frame, Get, Operation, Put,
-    Question, Read, Request, Write, legacy,
+    Question, Read, Request, Write,
 };
 
 use super::gathers::{PageForm, Parts};
@@ -44,9 +44,10 @@ impl From<Question> for ControlRequest {
 
 /// Recomputes every field of a request that a client could get wrong, and finds its destination.
 /// `id` is the client's ID for the request.
-pub(in crate::server) fn validate(id: u64, request: Request) -> Result<Destination, FailureReason> {
-    // The HTTP and Redis fronts pass contexts on as they got them, without the decoder of frames.
-    let mut request = legacy::upgrade(request);
+pub(in crate::server) fn validate(
+    id: u64,
+    mut request: Request,
+) -> Result<Destination, FailureReason> {
     if let Some(hop) = request.hop_mut() {
         *hop.forwarded = false;
     }

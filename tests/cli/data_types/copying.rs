@@ -4,7 +4,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use data_encoding::BASE64;
-use ringdove::client::{Client, ClientError, Key};
+use ringdove::client::{Client, Key, RequestError};
 use ringdove::rt;
 use serde_json::{Value, json};
 
@@ -20,8 +20,8 @@ const DEADLINE: &str = "2040-01-31T12:00:00.000Z";
 /// Writes six keys of all types, with awkward bytes and scores, and half of them with a deadline.
 fn fill(peer: &Peer) {
     let key = |name: &[u8]| Key::new("default", name).expect("a key");
-    let written: Result<(), ClientError> = rt::block_on(async {
-        let client = Client::connect(&[&peer.addr], client_options()).await?;
+    let written: Result<(), RequestError> = rt::block_on(async {
+        let client = Client::open(&[&peer.addr], client_options(), None).await?;
         let names = (0..MANY).map(u32::to_le_bytes);
         client.set(&key(b"set")).add(names.clone()).timeout(TIMEOUT).await?;
         let scores = (0..MANY).map(|n| f64::from(n).sqrt() / 7.0);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use rand::RngExt;
 use ringdove_control::{Ask, Event, Outcome};
 use ringdove_protocol::ring::steps::{Report, Stage};
-use ringdove_protocol::ring::{Epoch, Feature, MemberNumber, Partition, Ring};
+use ringdove_protocol::ring::{Epoch, MemberNumber, Partition, Ring};
 use ringdove_protocol::wire::{ChangeOutcome, Finding, ProposedChange};
 
 use super::net::{Net, seconds};
@@ -167,7 +167,6 @@ fn a_node_that_has_left_says_so_instead_of_seeming_to_join() {
 #[test]
 fn one_shard_that_reports_a_restore_gets_one_new_epoch_for_its_members_partitions() {
     let mut net = five(39);
-    assert!(net.run_until(seconds(30.0), |net| ring(net, 3).has(Feature::Serial)));
     let (before, by) = (ring(&net, 3).clone(), net.nodes[3].view.as_ref().expect("a member").me);
     let (first, stage) = (before.partitions[0].first, Stage::Restored(77));
     for _ in 0..2 {

@@ -5,7 +5,7 @@ use ringdove_protocol::ring::steps::Stage;
 use ringdove_protocol::ring::{Copies, Partition, Ring, SLOTS};
 use ringdove_protocol::wire::{
     ChangeOutcome, ChangePlan, ChangeSet, CopyProgress, ProposedChange, RecoveryState, StuckCause,
-    StuckCopy, legacy,
+    StuckCopy,
 };
 
 use super::changes::{
@@ -180,19 +180,6 @@ fn a_change_of_copies_survives_its_leader() {
         finish(&mut net, asked);
         assert_copies(ring(&net, leader), "4");
     }
-}
-
-#[test]
-fn copies_change_only_after_all_members_run_this_release() {
-    let mut net = Net::empty(7);
-    net.add_all(3, &[0, 1, 2]);
-    net.nodes[2].holds_protocol = true;
-    (0..3).for_each(|place| net.start(place));
-    assert!(net.run_until(seconds(10.0), Net::settled));
-    let refused = ask(&mut net, 0, request("2")).expect_err("too early");
-    assert!(refused.contains("change the number of copies"), "{refused}");
-    let unplanned = net.machine(0).draft(&copies("2").into()).expect_err("too early");
-    assert_eq!(unplanned.to_string(), refused);
 }
 
 #[test]
@@ -371,9 +358,7 @@ fn progress_has_its_figures_as_fields_and_the_sentences_that_older_commands_look
         let machine = net.nodes[0].machine.as_mut().expect("it runs");
         let state = RecoveryState { behind: 1, copy, ..RecoveryState::default() };
         machine.set_recovering([(member, state)].into());
-        let progress = machine.placement().and_then(|it| it.progress).expect("a member");
-        assert_eq!(legacy::progress(&machine.status_part(), None), progress);
-        progress
+        machine.placement().and_then(|it| it.progress).expect("a member")
     };
     let copy = CopyProgress { owed: 400, held: 100, rate: 10, ..CopyProgress::default() };
     let behind = report(&mut net, copy);

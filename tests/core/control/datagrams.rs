@@ -193,10 +193,9 @@ fn samples() -> Vec<(&'static str, Datagram)> {
 }
 
 /// A state with every field set: a founder's disk after its cluster is founded.
-fn state(switched: bool) -> ControlState {
+fn state() -> ControlState {
     let mut net = Net::empty(1);
     net.add_all(2, &[0, 1]);
-    net.nodes[0].holds_protocol = !switched;
     (0..2).for_each(|place| net.start(place));
     assert!(net.run_until(seconds(10.0), Net::settled));
     let mut state = net.nodes[0].disk.clone();
@@ -223,7 +222,10 @@ fn frozen(name: &str, bytes: &[u8]) -> Vec<u8> {
     if std::env::var_os("RINGDOVE_WRITE_VECTORS").is_some() {
         std::fs::write(&path, annotate(name, bytes)).expect("written");
     }
-    let text = std::fs::read_to_string(&path).expect("a frozen file");
+    frozen_bytes(&std::fs::read_to_string(&path).expect("a frozen file"))
+}
+
+fn frozen_bytes(text: &str) -> Vec<u8> {
     let digits = text.lines().map(|line| line.split('#').next().unwrap_or("").trim());
     HEXLOWER.decode(digits.collect::<String>().as_bytes()).expect("hex")
 }
@@ -241,11 +243,12 @@ fn datagrams_keep_their_bytes() {
 #[test]
 fn the_control_file_keeps_its_bytes() {
     // Only the reading of frozen bytes is fixed: every later release must read them.
-    for (version, switched) in [(2, false), (3, true)] {
-        assert_eq!(state(switched).encode()[4], version);
-        let bytes = frozen(&format!("control-state-{version}"), &state(switched).encode());
+    assert_eq!(state().encode()[4], 3);
+    let second = frozen_bytes(include_str!("../../vectors/datagram/control-state-2.txt"));
+    for bytes in [second, frozen("control-state-3", &state().encode())] {
         let read = ControlState::decode(&bytes).expect("a state");
-        assert_eq!(read.encode(), bytes);
+        // Behind the version are the checksum and the fields, from which hashes are computed.
+        assert_eq!(read.encode()[8..], bytes[8..]);
         assert_eq!(read.vote.map(|vote| vote.ring()), read.ring);
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
@@ -256,12 +259,10 @@ fn the_control_file_keeps_its_bytes() {
     }
 }
 
-/// The file of the first release, which knew no votes.
+/// Version 1 of the file has no votes.
 #[test]
 fn a_control_file_without_votes_is_read() {
-    let text = include_str!("../../vectors/datagram/control-state.txt");
-    let digits = text.lines().map(|line| line.split('#').next().unwrap_or("").trim());
-    let bytes = HEXLOWER.decode(digits.collect::<String>().as_bytes()).expect("hex");
+    let bytes = frozen_bytes(include_str!("../../vectors/datagram/control-state.txt"));
     let read = ControlState::decode(&bytes).expect("a state");
     assert_eq!((read.votes.promised, read.bound), (None, None));
     assert_eq!(read.vote.map(|vote| vote.ring()), read.ring);

@@ -18,7 +18,7 @@ use ringdove_protocol::ring::{
 use ringdove_protocol::wire::control::ControlMessage;
 use ringdove_protocol::wire::datagram::{Datagram, Hello};
 use ringdove_protocol::wire::gossip::{GossipHeader, Heartbeat, Protocols};
-use ringdove_protocol::wire::{Finding, split_raw};
+use ringdove_protocol::wire::{Finding, PROTOCOL_MIN, split_raw};
 use siphasher::sip::SipHasher24;
 
 use crate::machines::{Ids, Machines, Observer, new_state};
@@ -56,9 +56,10 @@ pub struct Checks {
     pub given: Option<Ring>,
     /// Further datagrams that never arrive.
     pub lost: Option<fn(&Datagram) -> bool>,
-    /// The indexes of nodes that act as a release before protocol 7, whose datagrams carry no
-    /// protocols.
+    /// The indexes of nodes that act as the previous release.
     pub old: Vec<usize>,
+    /// Those of them that offer no protocol.
+    pub offers_nothing: Vec<usize>,
     /// By prober and target: the last probe, and the longest gap.
     pub probed: BTreeMap<(usize, usize), (Duration, Duration)>,
     /// By node and target: how long after its probe it first asked relays.
@@ -81,7 +82,9 @@ impl Observer for Checks {
         | Datagram::Probe(Heartbeat { protocols, .. })
         | Datagram::Ack(Heartbeat { protocols, .. }) = &mut datagram
         {
-            *protocols = Protocols::default();
+            // Without a ring of its own protocol, the previous release offers none if it is held.
+            let offers = if self.offers_nothing.contains(&from) { 0 } else { protocols.offers };
+            *protocols = Protocols { speaks: PROTOCOL_MIN, offers, ..*protocols };
         }
         datagram.encode()
     }
@@ -196,7 +199,7 @@ impl Net {
             partitions: vec![Partition::settled(Slot::all().next().expect("slot 0"), replica_set)],
             ..found(ClusterId(7), Secret([1; 16]), members[..1].to_vec(), settings)
         };
-        let ring = Ring { members, ..ring }.with_all_features();
+        let ring = Ring { members, ..ring };
         ring.check().expect("a ring");
         net.nodes.iter_mut().for_each(|node| node.disk.ring = Some(ring.clone()));
         net.observer.given = Some(ring);

@@ -474,7 +474,6 @@ fn the_advice_of_a_waiting_node_follows_from_what_came_back() {
         (Dialled::Refused, "Start the nodes that it waits for."),
         (Dialled::TimedOut, "Check that the machines run, and that TCP passes to them."),
         (Dialled::OtherSecret, "Start all nodes with the same --secret-file."),
-        (Dialled::NeedsUdp, "Let UDP pass, or upgrade the older nodes."),
     ] {
         let machine = net.nodes[0].machine.as_mut().expect("it runs");
         machine.set_dialled(BTreeMap::from([(addr(1), dialled)]));
@@ -504,9 +503,8 @@ fn force_epoch_is_not_advised_about_members_that_are_known_to_run() {
     assert!(!advises_force(&net), "{:?}", net.machine(0).doctor());
     net.cut = cut;
     net.run(10.0);
-    for dialled in [Dialled::OtherSecret, Dialled::NeedsUdp] {
-        let machine = net.nodes[0].machine.as_mut().expect("it runs");
-        machine.set_dialled(BTreeMap::from([(addr(1), dialled), (addr(2), dialled)]));
-        assert!(!advises_force(&net), "{:?}", net.machine(0).doctor());
-    }
+    let dialled = Dialled::OtherSecret;
+    let machine = net.nodes[0].machine.as_mut().expect("it runs");
+    machine.set_dialled(BTreeMap::from([(addr(1), dialled), (addr(2), dialled)]));
+    assert!(!advises_force(&net), "{:?}", net.machine(0).doctor());
 }

@@ -1,16 +1,16 @@
 //! The switch to a newer protocol, in clusters whose nodes run different releases.
 
 use ringdove_control::{ControlState, Ignored};
-use ringdove_protocol::ring::{Epoch, Feature};
+use ringdove_protocol::ring::Epoch;
 use ringdove_protocol::testing::histories;
-use ringdove_protocol::wire::PROTOCOL_MAX;
+use ringdove_protocol::wire::{PROTOCOL_MAX, PROTOCOL_MIN};
 
 use super::changes::{change, go_on_until, leave, ring};
 use super::net::{Conditions, Net, finding, seconds};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Release {
-    /// A release before protocol 7: it says nothing about protocols, and never switches.
+    /// The previous release, which speaks only up to [`PROTOCOL_MIN`].
     Old,
     New,
     /// This release with `--hold-protocol`.
@@ -21,7 +21,7 @@ enum Release {
 /// directory.
 fn start(net: &mut Net, place: usize, release: Release) -> bool {
     net.kill(place);
-    if release == Release::Old && net.nodes[place].disk.protocol_needed() > 0 {
+    if release == Release::Old && net.nodes[place].disk.protocol_needed() > PROTOCOL_MIN {
         return false;
     }
     net.nodes[place].holds_protocol = release != Release::New;
@@ -44,7 +44,7 @@ fn founded(seed: u64, releases: &[Release]) -> Net {
 
 fn is_switched(net: &Net) -> bool {
     let mut running = net.nodes.iter().filter(|node| node.machine.is_some());
-    running.all(|node| node.view.as_ref().is_some_and(|view| view.ring.has(Feature::Renewals)))
+    running.all(|node| node.view.as_ref().is_some_and(|view| view.ring.protocol == PROTOCOL_MAX))
 }
 
 /// Checks that nothing happens that an old release could not undo.
@@ -52,12 +52,12 @@ fn is_switched(net: &Net) -> bool {
 fn assert_way_back_stays_open(net: &mut Net) {
     net.run(20.0);
     for node in &net.nodes {
-        assert_eq!(node.disk.protocol_needed(), 0, "{}", node.config.name);
+        assert_eq!(node.disk.protocol_needed(), PROTOCOL_MIN, "{}", node.config.name);
     }
 }
 
 #[test]
-fn new_founders_have_every_feature_in_their_first_ring() {
+fn new_founders_have_the_newest_protocol_in_their_first_ring() {
     for count in [1, 3] {
         let net = founded(1, &vec![Release::New; count]);
         assert!(is_switched(&net));
@@ -72,8 +72,7 @@ fn founders_of_mixed_releases_agree_on_a_ring_that_the_old_release_can_read() {
         let mut net = founded(2, &[Release::New, other, Release::New]);
         net.assert_one_cluster();
         assert_way_back_stays_open(&mut net);
-        let bytes = net.nodes[0].disk.encode();
-        assert!(!bytes.windows(8).any(|field| field == b"protocol"));
+        assert_eq!(ring(&net, 0).protocol, PROTOCOL_MIN);
     }
 }
 
@@ -84,7 +83,7 @@ fn a_rolling_upgrade_switches_after_the_last_member_and_names_those_before() {
     assert_way_back_stays_open(&mut net);
     let waits = finding(&net, 0, "older-release").expect("the old members are named");
     assert!(waits.what.contains("n2, n3 run an older release"), "{waits:?}");
-    assert!(waits.what.contains("EXPIRE") && waits.grade == "fine", "{waits:?}");
+    assert_eq!(waits.grade, "fine");
     assert!(net.machine(0).status_part().sentences.iter().any(|it| it.starts_with(&waits.what)));
     let noted = net.machine(0).members().into_iter().filter(|line| line.note.contains("older"));
     assert!(noted.map(|line| line.name).all(|name| name != "n1"));
@@ -130,7 +129,7 @@ fn a_member_that_is_down_holds_the_switch_back_until_it_is_removed() {
     assert_way_back_stays_open(&mut net);
     assert_eq!(finding(&net, 1, "switch-waits").expect("it is named").members, ["n4"]);
     change(&mut net, 0, &[leave("n4", true)]).expect("decided");
-    go_on_until(&mut net, 0, |ring| ring.has(Feature::Renewals));
+    go_on_until(&mut net, 0, |ring| ring.protocol == PROTOCOL_MAX);
     assert_eq!(ring(&net, 0).members.len(), 3);
 }
 
@@ -141,7 +140,7 @@ fn a_member_whose_disk_is_full_holds_the_switch_back() {
     net.nodes[last].full = true;
     start(&mut net, 0, Release::New);
     net.run(20.0);
-    assert!(!ring(&net, 0).has(Feature::Renewals));
+    assert!(ring(&net, 0).protocol == PROTOCOL_MIN);
     net.nodes[last].full = false;
     assert!(net.run_until(seconds(20.0), is_switched));
 }
@@ -157,7 +156,7 @@ fn no_ring_is_switched_while_a_member_can_run_the_old_release() {
         let is_safe = |net: &Net| {
             let switched = |disk: &ControlState| {
                 let accepted = disk.votes.accepted.iter().map(|vote| &*vote.ring);
-                disk.ring.iter().chain(accepted).any(|ring| ring.has(Feature::Renewals))
+                disk.ring.iter().chain(accepted).any(|ring| ring.protocol == PROTOCOL_MAX)
             };
             !net.nodes.iter().any(|node| switched(&node.disk))
                 || net.nodes.iter().all(|node| node.disk.protocol_needed() == PROTOCOL_MAX)
@@ -201,7 +200,7 @@ fn after_the_switch_an_old_node_is_not_admitted_and_both_sides_say_why() {
     start(&mut net, new, Release::Old);
     net.run(20.0);
     assert_eq!(ring(&net, 0).members.len(), 3);
-    let switched = format!("switched to protocol {PROTOCOL_MAX}");
+    let switched = format!("needs protocol {PROTOCOL_MAX}");
     assert!(net.waiting(new).contains(&switched), "{}", net.waiting(new));
     let refused = finding(&net, 0, "release-too-old").expect("it is named");
     assert!(refused.what.starts_with("n4 ") && refused.next.contains("Upgrade"), "{refused:?}");
@@ -238,6 +237,60 @@ fn an_old_release_on_a_backup_from_before_the_switch_is_refused() {
         start(&mut net, 0, Release::New);
         assert!(net.run_until(seconds(30.0), |net| net.seen(1).len() == 3 && is_switched(net)));
     }
+}
+
+/// Three stopped members whose ring has a protocol that this release does not speak.
+fn too_old_for_a_rolling_upgrade(seed: u64, protocol: u16) -> Net {
+    let mut net = founded(seed, &[Release::Old; 3]);
+    for place in 0..3 {
+        net.kill(place);
+        net.nodes[place].disk.ring.iter_mut().for_each(|ring| ring.protocol = protocol);
+        assert!(net.nodes[place].disk.is_too_old_for_rolling_upgrade());
+    }
+    net
+}
+
+#[test]
+fn after_a_full_stop_an_old_member_is_refused_until_it_is_upgraded_too() {
+    for protocol in [0, PROTOCOL_MIN - 1] {
+        let mut net = too_old_for_a_rolling_upgrade(11, protocol);
+        (0..2).for_each(|place| assert!(start(&mut net, place, Release::New)));
+        net.start(2);
+        net.run(20.0);
+        assert_eq!((net.seen(0).len(), ring(&net, 0).protocol), (2, protocol));
+        assert_eq!(net.nodes[0].disk.protocol_needed(), PROTOCOL_MAX);
+        assert_eq!(finding(&net, 0, "release-too-old").expect("it is named").members, ["n3"]);
+
+        start(&mut net, 2, Release::New);
+        assert!(net.run_until(seconds(20.0), is_switched));
+        assert!(!net.nodes[0].disk.is_too_old_for_rolling_upgrade());
+    }
+}
+
+#[test]
+fn after_a_full_stop_a_dead_member_can_be_removed() {
+    let mut net = too_old_for_a_rolling_upgrade(12, 0);
+    (0..2).for_each(|place| assert!(start(&mut net, place, Release::New)));
+    net.run(20.0);
+    change(&mut net, 0, &[leave("n3", true)]).expect("decided");
+    go_on_until(&mut net, 0, |ring| ring.protocol == PROTOCOL_MAX);
+    assert_eq!(ring(&net, 0).members.len(), 2);
+}
+
+#[test]
+fn no_cluster_is_founded_with_a_node_that_offers_too_old_a_protocol() {
+    let mut net = Net::empty(13);
+    net.add_all(3, &[0, 1, 2]);
+    net.observer.offers_nothing.push(2);
+    for (place, release) in [Release::New, Release::New, Release::Old].into_iter().enumerate() {
+        start(&mut net, place, release);
+    }
+    net.run(20.0);
+    assert!(net.nodes.iter().all(|node| node.disk.vote.is_none()));
+    assert!(finding(&net, 0, "release-too-old").is_some());
+
+    start(&mut net, 2, Release::New);
+    assert!(net.run_until(seconds(20.0), |net| net.settled() && is_switched(net)));
 }
 
 #[test]

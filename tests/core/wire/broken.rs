@@ -5,14 +5,11 @@ use proptest::prelude::*;
 use ringdove_protocol::causality::{Actor, Dot, DotSet, Meta, Value};
 use ringdove_protocol::ring::{Epoch, Slot, Token};
 use ringdove_protocol::wire::control::ControlMessage;
-use ringdove_protocol::wire::{self, PeerMessage, *};
+use ringdove_protocol::wire::{self, Frame, Payload, PeerMessage, Request, Response, Write, *};
 
 use super::random::frame;
 use super::samples::sample;
 use super::{Spoken, decode, read};
-
-/// The option of a put that announces its TTL field.
-const HAS_TTL: u8 = 32;
 
 /// A frame of `kind` around this body, with a correct checksum.
 fn framed(kind: Kind, flags: u8, body: &[u8]) -> Vec<u8> {
@@ -86,14 +83,6 @@ fn fixed(kind: Kind) -> bool {
 fn read_anything(kind: Kind, body: &[u8]) {
     let bytes = framed(kind, 0, body);
     match read(&bytes) {
-        // The released `Message` has no field for a TTL, so such a put is compared as a request.
-        Ok(Some(_)) if kind == Kind::Put && body[2] & HAS_TTL != 0 => {
-            let frame = Frame::<Request>::split(&mut BytesMut::from(&bytes[..]));
-            let frame = frame.expect("a request").expect("a whole frame");
-            if frame.message.kind() == kind {
-                assert_eq!(Spoken::Request(frame).encode(), bytes);
-            }
-        }
         Ok(Some(spoken)) if fixed(kind) => assert_eq!(spoken.encode(), bytes, "{spoken:?}"),
         Ok(Some(_)) => {}
         Ok(None) => panic!("a whole frame was not seen"),
@@ -288,7 +277,7 @@ fn what_no_frame_can_hold_is_not_sent() {
         source: Source::Owners,
     };
     let slot = Slot::new(0).expect("a slot");
-    let message = Message::GetReply(reply);
+    let message = Payload::Response(Response::GetReply(reply));
     let frame = Frame { slot, epoch: Epoch(1), request: 1, token: Token(0), message };
     let mut out = b"what was there".to_vec();
     assert!(matches!(wire::encode(&frame, &mut out), Err(WireError::TooLarge { .. })));
@@ -304,7 +293,7 @@ fn greetings_and_messages_do_not_stand_in_for_each_other() {
         let controls = kind.way() == Way::Control;
         let unless = |fits: bool| (!fits).then_some(WireError::OutOfPlace { kind });
         assert_eq!(
-            wire::decode(header, body.clone()).err(),
+            Frame::<Payload>::decode(header, &body).err(),
             unless(
                 !greets
                     && !controls
@@ -349,15 +338,19 @@ fn a_values_bytes_stay_where_the_frame_has_them() {
     let bytes = sample(Kind::Put).spoken.encode();
     let mut buffer = BytesMut::from(&bytes[..]);
     let (header, body) = wire::split_raw(&mut buffer).expect("a frame").expect("whole");
-    let frame = wire::decode(header, body.clone()).expect("a put");
-    let Message::Put(Put { value: Some(value), .. }) = frame.message else { panic!("a put") };
+    let frame = Frame::<Payload>::decode(header, &body).expect("a put");
+    let Payload::Request(Request::Put(Write { put: Put { value: Some(value), .. }, .. })) =
+        frame.message
+    else {
+        panic!("a put")
+    };
     assert_eq!(value.as_ptr(), body[body.len() - value.len()..].as_ptr());
 
     let bytes = sample(Kind::Store).spoken.encode();
     let mut buffer = BytesMut::from(&bytes[..]);
     let (header, body) = wire::split_raw(&mut buffer).expect("a frame").expect("whole");
-    let frame = wire::decode(header, body.clone()).expect("a store");
-    let Message::Peer(PeerMessage::Store(store)) = frame.message else { panic!("a store") };
+    let frame = Frame::<Payload>::decode(header, &body).expect("a store");
+    let Payload::Peer(PeerMessage::Store(store)) = frame.message else { panic!("a store") };
     let value = &store.delta.values[0].1.bytes;
     assert_eq!(value.as_ptr(), body[body.len() - value.len()..].as_ptr());
 }

@@ -16,8 +16,8 @@ use ringdove_protocol::types::{
 };
 use ringdove_protocol::wire::{
     Action, Ballot, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, Conditions, Expiry,
-    FailureReason, Get, Increment, Level, Mark, Member, Message, Operation, Payload, Receipt,
-    Request, Response, Results, ScoreConditions, SeenSubtotal, WriteBatch,
+    FailureReason, Get, Increment, Level, Mark, Member, Operation, Payload, Receipt, Request,
+    Response, Results, ScoreConditions, SeenSubtotal, WriteBatch,
 };
 
 use super::random::{bytes, delta, dot, key, level, set, value};
@@ -275,7 +275,7 @@ proptest! {
     fn results_come_back(results in vec(result(), 0..6), wrote: bool, is_short: bool) {
         let mut results = Results::new(results, wrote);
         results.is_short = is_short;
-        let sent = Spoken::Response(framed(Response::Results(results)));
+        let sent = Spoken::of(framed(Response::Results(results)));
         prop_assert_eq!(read(&sent.encode()), Ok(Some(sent)));
     }
 
@@ -288,7 +288,7 @@ proptest! {
 
     #[test]
     fn a_write_batch_comes_back(batch in write_batch()) {
-        let sent = Spoken::Payload(framed(Payload::WriteBatch(batch)));
+        let sent = Spoken::of(framed(Payload::WriteBatch(batch)));
         prop_assert_eq!(read(&sent.encode()), Ok(Some(sent)));
     }
 }
@@ -299,7 +299,7 @@ fn cart() -> Key {
 
 fn operation(key: Key, commands: Vec<Command>) -> Spoken {
     let action = Action::Commands(Commands::new(commands, Level::One, ""));
-    Spoken::Request(framed(Request::Operation(Operation::new(key, action))))
+    Spoken::of(framed(Request::Operation(Operation::new(key, action))))
 }
 
 fn assert_refused(sent: &Spoken) {
@@ -334,7 +334,7 @@ fn no_client_can_name_a_subkey() {
     let key = Subkey::member(Set, b"tea").key(&cart());
     assert_refused(&operation(key.clone(), vec![Command::Delete]));
     let get = Get { key, floor: Bytes::new(), level: Level::One, timeout_ms: 1, forwarded: false };
-    assert_refused(&Spoken::Message(framed(Message::Get(get))));
+    assert_refused(&Spoken::Message(framed(Payload::Request(Request::from(get)))));
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn a_batch_has_deltas_and_only_those_of_its_key() {
         (member.key(&cart()), delete(member.key(&cart()))),
     ] {
         let batch = WriteBatch { turn: None, ..WriteBatch::serial(key, DotSet::EMPTY, deltas, 0) };
-        assert_refused(&Spoken::Payload(framed(Payload::WriteBatch(batch))));
+        assert_refused(&Spoken::of(framed(Payload::WriteBatch(batch))));
     }
 }
 

@@ -95,10 +95,10 @@ fn a_protocol_in_common_is_found_or_missed_in_words() {
     let offer = |protocol_min, protocol_max| Hello { protocol_min, protocol_max, ..client() };
     let newer = offer(PROTOCOL_MAX, PROTOCOL_MAX + 7);
     assert_eq!(host(Some(&ring)).answer(&newer).expect("let in").protocol, PROTOCOL_MAX);
-    let spoken = format!("{PROTOCOL_MIN} to {PROTOCOL_MAX}");
-    let words = ["n2", &spoken, "98 to 99"];
+    let spoken = format!("up to protocol {PROTOCOL_MAX}");
+    let words = [&*spoken, "needs 98", "upgrade ringdove on n2"];
     assert_eq!(refusal(&offer(98, 99), &words), Refusal::Protocol);
-    assert_eq!(refusal(&offer(1, 1), &[]), Refusal::Protocol);
+    assert_eq!(refusal(&offer(4, PROTOCOL_MIN - 1), &["upgrade this client"]), Refusal::Protocol);
     assert_eq!(refusal(&offer(9, 1), &[]), Refusal::Protocol);
 }
 
@@ -183,21 +183,28 @@ fn a_later_release_may_say_more() {
 }
 
 #[test]
-fn after_the_switch_older_nodes_are_refused_and_older_clients_are_not() {
-    let (before, after) = (ring(), ring().with_all_features());
-    let old = |hello| Hello { protocol_max: 6, ..hello };
-    for hello in [lane(caller()), Hello::new(Purpose::Control { from: caller() })] {
-        assert_eq!(host(Some(&before)).answer(&old(hello.clone())).expect("let in").protocol, 6);
-        let refused = host(Some(&after)).answer(&old(hello.clone())).expect_err("refused");
-        assert!(
-            refused.why == Refusal::Protocol && refused.message.contains("upgrade"),
-            "{refused}"
-        );
+fn the_previous_release_is_a_member_only_of_a_ring_at_its_protocol_and_a_client_of_any() {
+    let previous = |hello| Hello { protocol_min: 4, protocol_max: PROTOCOL_MIN, ..hello };
+    for protocol in [0, PROTOCOL_MIN - 1, PROTOCOL_MIN, PROTOCOL_MAX] {
+        let ring = Ring { protocol, ..ring() };
+        let spoken = |hello: &Hello| host(Some(&ring)).answer(hello).map(|it| it.protocol);
+        assert_eq!(spoken(&previous(client())), Ok(PROTOCOL_MIN));
+        for hello in [lane(caller()), Hello::new(Purpose::Control { from: caller() })] {
+            assert_eq!(spoken(&hello), Ok(PROTOCOL_MAX));
+            let expected = match protocol {
+                PROTOCOL_MIN => Ok(PROTOCOL_MIN),
+                _ => Err(Refused::new(
+                    Refusal::Protocol,
+                    "n2 needs protocol 12, and this node speaks only up to 11; upgrade this node",
+                )),
+            };
+            assert_eq!(spoken(&previous(hello.clone())), expected, "{protocol}");
 
-        // A switched node that dials does not accept an older protocol either.
-        let dialled = Hello::to_node(hello.purpose, Some(&after));
-        let welcome = host(Some(&before)).answer(&dialled).expect("let in");
-        assert!(Welcome { protocol: 6, ..welcome }.check(&dialled).is_err());
+            // The same holds if this node dials.
+            let dialled = Hello::to_node(hello.purpose, Some(&ring));
+            let welcome = host(Some(&ring)).answer(&dialled).expect("let in");
+            let checked = Welcome { protocol: PROTOCOL_MIN, ..welcome }.check(&dialled);
+            assert_eq!(checked.is_ok(), protocol == PROTOCOL_MIN, "{protocol}");
+        }
     }
-    assert_eq!(host(Some(&after)).answer(&old(client())).expect("let in").protocol, 6);
 }

@@ -13,21 +13,14 @@ mod vectors;
 
 use bytes::{Bytes, BytesMut};
 use ringdove_protocol::wire::control::ControlMessage;
-use ringdove_protocol::wire::{
-    self, Frame, Greeting, Header, Kind, Payload, Request, Response, WireError,
-};
+use ringdove_protocol::wire::{self, Frame, Greeting, Header, Kind, Payload, WireError};
 
 /// Anything that a frame can carry.
 #[derive(Debug, Clone, PartialEq)]
+#[allow(clippy::large_enum_variant, reason = "tests hold few of them")]
 pub enum Spoken {
     /// A message after the handshake.
     Message(Frame),
-    /// A request that the released `Message` cannot hold.
-    Request(Frame<Request>),
-    /// A response that the released `Message` cannot hold.
-    Response(Frame<Response>),
-    /// A message between members that the released `Message` cannot hold.
-    Payload(Frame<Payload>),
     /// A frame of the handshake.
     Greeting(Greeting),
     /// A message of the control plane.
@@ -37,12 +30,13 @@ pub enum Spoken {
 }
 
 impl Spoken {
+    fn of(frame: Frame<impl Into<Payload>>) -> Self {
+        Spoken::Message(frame.map(Into::into))
+    }
+
     fn kind(&self) -> Kind {
         match self {
             Spoken::Message(frame) => frame.message.kind(),
-            Spoken::Request(frame) => frame.message.kind(),
-            Spoken::Response(frame) => frame.message.kind(),
-            Spoken::Payload(frame) => frame.message.kind(),
             Spoken::Greeting(Greeting::Hello(_)) => Kind::Hello,
             Spoken::Greeting(Greeting::Welcome(_)) => Kind::Welcome,
             Spoken::Greeting(Greeting::Refused(_)) => Kind::Refused,
@@ -55,9 +49,6 @@ impl Spoken {
         let mut out = Vec::new();
         match self {
             Spoken::Message(frame) => wire::encode(frame, &mut out),
-            Spoken::Request(frame) => wire::encode(frame, &mut out),
-            Spoken::Response(frame) => wire::encode(frame, &mut out),
-            Spoken::Payload(frame) => wire::encode(frame, &mut out),
             Spoken::Greeting(greeting) => greeting.encode(&mut out),
             Spoken::Control(message) => message.encode(&mut out),
             Spoken::Datagram(bytes) => wire::datagram::frame(bytes, &mut out),
@@ -75,25 +66,7 @@ fn decode(header: Header, body: Bytes) -> Result<Spoken, WireError> {
         }
         Kind::Control => ControlMessage::decode(header, &body).map(Spoken::Control),
         Kind::Datagram => Ok(Spoken::Datagram(body)),
-        Kind::Operation | Kind::Cluster => Frame::decode(header, &body).map(Spoken::Request),
-        Kind::Policies | Kind::ClusterAnswer | Kind::Results | Kind::Watched => {
-            Frame::decode(header, &body).map(Spoken::Response)
-        }
-        Kind::Relay
-        | Kind::Relayed
-        | Kind::WriteBatch
-        | Kind::Publish
-        | Kind::ReadJournal
-        | Kind::JournalPage
-        | Kind::Confirm
-        | Kind::Confirmed
-        | Kind::CommandBatch
-        | Kind::ReplyBatch
-        | Kind::Time
-        | Kind::Copy
-        | Kind::Activity
-        | Kind::EndWait => Frame::decode(header, &body).map(Spoken::Payload),
-        _ => wire::decode(header, body).map(Spoken::Message),
+        _ => Frame::decode(header, &body).map(Spoken::Message),
     }
 }
 

@@ -4,14 +4,14 @@ use bytes::BytesMut;
 use proptest::prelude::*;
 use ringdove_protocol::ring::{Epoch, Token};
 use ringdove_protocol::wire::{
-    Action, Conditions, Frame, Kind, Level, Operation, PROTOCOL_MIN, PROTOCOL_OPERATIONS, Renew,
-    Request, Version, Watch, WireError, encode_for, peek,
+    Action, Conditions, Frame, Kind, Level, Operation, Payload, Renew, Request, Version, Watch,
+    WireError, encode,
 };
 
 use super::Spoken;
 use super::commands::commands;
 use super::random::{bytes, key, level};
-use super::samples::{sample, with_renewals};
+use super::samples::sample;
 
 fn renewal() -> impl Strategy<Value = Action> {
     (any::<(Option<u64>, bool)>(), any::<[bool; 4]>(), level(), bytes(40)).prop_map(
@@ -45,11 +45,11 @@ fn operation(action: impl Strategy<Value = Action>) -> impl Strategy<Value = Ope
     )
 }
 
-fn encoded(protocol: u16, operation: Operation) -> Vec<u8> {
+fn encoded(operation: Operation) -> Vec<u8> {
     let (token, message) = (Token(0), Request::Operation(operation));
     let frame = Frame { slot: token.slot(), epoch: Epoch(1), request: 1, token, message };
     let mut bytes = Vec::new();
-    encode_for(protocol, &frame, &mut bytes).expect("it fits into a frame");
+    encode(&frame, &mut bytes).expect("it fits into a frame");
     bytes
 }
 
@@ -58,7 +58,7 @@ fn decoded(bytes: &[u8]) -> Result<Request, WireError> {
 }
 
 fn frozen_operation() -> Operation {
-    let Spoken::Request(Frame { message: Request::Operation(operation), .. }) =
+    let Spoken::Message(Frame { message: Payload::Request(Request::Operation(operation)), .. }) =
         sample(Kind::Operation).spoken
     else {
         panic!("an operation")
@@ -71,7 +71,7 @@ proptest! {
     fn commands_come_back_and_take_no_more_bytes_than_they_declare(
         operation in operation(commands().prop_map(Action::Commands)),
     ) {
-        let bytes = encoded(PROTOCOL_OPERATIONS, operation.clone());
+        let bytes = encoded(operation.clone());
         let request = Request::Operation(operation);
         // The rest is for the header and the operation's own fields.
         prop_assert!(bytes.len() <= request.spec().bytes + 256);
@@ -80,7 +80,7 @@ proptest! {
 
     #[test]
     fn a_watch_comes_back_and_its_wait_can_only_be_shortened(operation in operation(watch()), most: u64) {
-        let mut request = decoded(&encoded(PROTOCOL_OPERATIONS, operation.clone()))?;
+        let mut request = decoded(&encoded(operation.clone()))?;
         prop_assert_eq!(&request, &Request::Operation(operation));
         let asked = u64::from(request.wait_ms().expect("a watch waits"));
         request.limit_wait(most % 100_000);
@@ -88,20 +88,9 @@ proptest! {
     }
 
     #[test]
-    fn a_renewal_comes_back_in_every_protocol(operation in operation(renewal())) {
-        for protocol in PROTOCOL_MIN..=PROTOCOL_OPERATIONS {
-            let bytes = encoded(protocol, operation.clone());
-            let kind = if protocol < PROTOCOL_OPERATIONS { Kind::Put } else { Kind::Operation };
-            prop_assert_eq!(peek(&bytes)?.map(|header| header.kind), Some(kind));
-            prop_assert_eq!(decoded(&bytes)?, Request::Operation(operation.clone()));
-        }
+    fn a_renewal_comes_back(operation in operation(renewal())) {
+        prop_assert_eq!(decoded(&encoded(operation.clone()))?, Request::Operation(operation));
     }
-}
-
-#[test]
-fn a_node_reads_the_old_encoding_of_a_renewal_as_an_operation() {
-    let (_, put) = with_renewals().into_iter().find(|(name, _)| *name == "put").expect("a sample");
-    assert_eq!(decoded(&put.spoken.encode()), Ok(Request::Operation(frozen_operation())));
 }
 
 #[test]
@@ -110,7 +99,7 @@ fn level_zero_is_refused() {
     let mut read = frozen_operation();
     read.action = Action::Renew(Renew::new(None, Level::Count(0)));
     for operation in [write, read] {
-        let error = decoded(&encoded(PROTOCOL_OPERATIONS, operation)).expect_err("level 0");
+        let error = decoded(&encoded(operation)).expect_err("level 0");
         assert!(matches!(error, WireError::Body { kind: Kind::Operation, .. }), "{error}");
     }
 }
@@ -122,7 +111,7 @@ fn a_ttl_of_zero_or_beside_a_deadline_is_refused() {
     for renew in [Renew::for_ms(0, Level::One), both] {
         let mut operation = frozen_operation();
         operation.action = Action::Renew(renew);
-        let error = decoded(&encoded(PROTOCOL_OPERATIONS, operation)).expect_err("an invalid TTL");
+        let error = decoded(&encoded(operation)).expect_err("an invalid TTL");
         assert!(matches!(error, WireError::Body { kind: Kind::Operation, .. }), "{error}");
     }
 }

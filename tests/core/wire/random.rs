@@ -10,7 +10,10 @@ use ringdove_protocol::causality::{
 };
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Epoch, MemberNumber, SLOTS, Slot, Token};
-use ringdove_protocol::wire::{self, KeyBounds, ListedNames, NameRange, Selection, *};
+use ringdove_protocol::wire::{
+    self, FailureReason, KeyBounds, ListedNames, NameRange, Payload, Request, Response, Selection,
+    *,
+};
 
 use super::{Spoken, read};
 
@@ -160,7 +163,7 @@ fn get_reply() -> impl Strategy<Value = GetReply> {
 }
 
 /// Everything that travels between clients and nodes.
-fn request() -> impl Strategy<Value = Message> {
+fn request() -> impl Strategy<Value = Payload> {
     let floor = vec(any::<u8>(), 0..9).prop_map(Bytes::from);
     let get = (key(), floor, level(), any::<u32>(), any::<bool>()).prop_map(
         |(key, floor, level, timeout_ms, forwarded)| Get {
@@ -204,13 +207,15 @@ fn request() -> impl Strategy<Value = Message> {
         Just(FailureCode::NotReady),
     ];
     prop_oneof![
-        put().prop_map(Message::Put),
-        put_reply().prop_map(Message::PutReply),
-        get.prop_map(Message::Get),
-        get_reply().prop_map(Message::GetReply),
-        question.prop_map(Message::Question),
-        answer.prop_map(Message::Answer),
-        (code, ".{0,80}").prop_map(|(code, words)| Message::Failure(Failure::new(code, words))),
+        put().prop_map(|it| Payload::Request(Request::from(it))),
+        put_reply().prop_map(|it| Payload::Response(Response::PutReply(it))),
+        get.prop_map(|it| Payload::Request(Request::from(it))),
+        get_reply().prop_map(|it| Payload::Response(Response::GetReply(it))),
+        question.prop_map(|it| Payload::Request(Request::Question(it))),
+        answer.prop_map(|it| Payload::Response(Response::Answer(it))),
+        (code, ".{0,80}").prop_map(|(code, words)| Payload::Response(Response::Failure(
+            FailureReason::other(code, words)
+        ))),
     ]
 }
 
@@ -409,8 +414,8 @@ fn anti_entropy() -> impl Strategy<Value = PeerMessage> {
 pub fn frame() -> impl Strategy<Value = Frame> {
     let message = prop_oneof![
         request().boxed(),
-        about_a_key().prop_map(Message::Peer).boxed(),
-        anti_entropy().prop_map(Message::Peer).boxed()
+        about_a_key().prop_map(Payload::Peer).boxed(),
+        anti_entropy().prop_map(Payload::Peer).boxed()
     ];
     (0..SLOTS, any::<u32>(), any::<u64>(), any::<u64>(), message).prop_map(
         |(slot, epoch, request, token, message)| Frame {
@@ -446,7 +451,7 @@ proptest! {
             let len = rest.len().min(*cuts.next().expect("a cycle"));
             buffer.extend_from_slice(&rest[..len]);
             rest = &rest[len..];
-            while let Some(frame) = wire::split(&mut buffer).expect("frames") {
+            while let Some(frame) = Frame::split(&mut buffer).expect("frames") {
                 found.push(frame);
             }
         }

@@ -11,11 +11,11 @@ use super::samples::sample;
 
 /// The sample of a `Relay` after a change, and its bytes.
 fn relay(change: impl FnOnce(&mut Relay)) -> (Frame<Relay>, Vec<u8>) {
-    let Spoken::Payload(frame) = sample(Kind::Relay).spoken else { panic!("a payload") };
+    let Spoken::Message(frame) = sample(Kind::Relay).spoken else { panic!("a payload") };
     let Payload::Relay(mut relay) = frame.message.clone() else { panic!("a relay") };
     change(&mut relay);
     let frame = frame.map(|_| relay);
-    (frame.clone(), Spoken::Payload(frame.map(Payload::Relay)).encode())
+    (frame.clone(), Spoken::of(frame.map(Payload::Relay)).encode())
 }
 
 fn refusal(change: impl FnOnce(&mut Relay)) -> Option<String> {

@@ -10,13 +10,12 @@ use data_encoding::HEXLOWER;
 use ringdove_protocol::causality::{Actor, Dot, DotSet};
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{
-    Answer, Count, Counted, Explanation, Frame, HEADER_BYTES, HintInfo, Kind, Message,
-    PROTOCOL_TTL_FIELD, PeerMessage, ReplicaInfo, Request, Store, Ttl, ValueInfo, Write,
-    encode_for, legacy::with_ttl,
+    Answer, Explanation, Frame, HEADER_BYTES, HintInfo, Kind, Payload, ReplicaInfo, Request,
+    Response, Ttl, ValueInfo, Write,
 };
 
 use super::samples::{
-    Sample, sample, since_protocol_9, with_leases, with_renewals, with_types, with_watches,
+    Sample, sample, with_activity, with_leases, with_renewals, with_types, with_watches,
 };
 use super::{Spoken, read};
 
@@ -77,12 +76,6 @@ fn parse(text: &str) -> Vec<u8> {
 
 /// Compares a message with its vector, or writes that anew.
 fn check(path: &Path, sample: &Sample) {
-    let frozen = check_bytes(path, sample);
-    assert_eq!(read(&frozen).expect("a frame").as_ref(), Some(&sample.spoken), "{path:?}");
-}
-
-/// Compares the encoding of a message with its vector, and returns those bytes.
-fn check_bytes(path: &Path, sample: &Sample) -> Vec<u8> {
     let (kind, bytes) = (sample.spoken.kind(), sample.spoken.encode());
     if std::env::var_os("RINGDOVE_WRITE_VECTORS").is_some() {
         std::fs::write(path, annotate(kind, sample, &bytes)).expect("written");
@@ -92,7 +85,7 @@ fn check_bytes(path: &Path, sample: &Sample) -> Vec<u8> {
     let frozen = parse(&text);
     assert_eq!(HEXLOWER.encode(&bytes), HEXLOWER.encode(&frozen), "{kind} changed its bytes");
     assert_eq!(text, annotate(kind, sample, &bytes), "{kind}: the comments tell something else");
-    frozen
+    assert_eq!(read(&frozen).expect("a frame").as_ref(), Some(&sample.spoken), "{path:?}");
 }
 
 #[test]
@@ -121,9 +114,8 @@ fn the_forms_of_data_types_keep_to_their_vectors() {
 }
 
 #[test]
-fn later_forms_of_earlier_kinds_keep_to_their_vectors() {
-    for (name, sample) in with_leases().into_iter().chain(with_watches()).chain(since_protocol_9())
-    {
+fn further_forms_of_the_kinds_keep_to_their_vectors() {
+    for (name, sample) in with_leases().into_iter().chain(with_watches()).chain(with_activity()) {
         check(
             &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../vectors/{name}.txt")),
             &sample,
@@ -132,30 +124,24 @@ fn later_forms_of_earlier_kinds_keep_to_their_vectors() {
 }
 
 #[test]
-fn a_ttl_is_a_field_since_protocol_7_and_part_of_the_name_before() {
+fn a_write_with_a_ttl_keeps_to_its_vector() {
     let Sample { spoken: Spoken::Message(frame), mut fields } = sample(Kind::Put) else {
         panic!("a message")
     };
-    let Message::Put(put) = frame.message.clone() else { panic!("a put") };
-    let write = Write::from(put.clone()).with_ttl(Ttl::until(1_700_000_090_000, 1_700_000_000_000));
-    let new = frame.clone().map(|_| Request::Put(write));
+    let Payload::Request(Request::Put(Write { put, .. })) = frame.message.clone() else {
+        panic!("a put")
+    };
+    let write = Write::from(put).with_ttl(Ttl::until(1_700_000_090_000, 1_700_000_000_000));
+    let new = frame.map(|_| Request::Put(write));
     fields[1].0 = "options: strict, has a value, a context, a TTL and a deadline";
     fields.splice(7..7, [("ttl: 90,000 ms", 3), ("deadline", 6)]);
-    let sample = Sample { spoken: Spoken::Request(new.clone()), fields };
+    let sample = Sample { spoken: Spoken::of(new), fields };
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../vectors/ttl-put.txt");
-    let frozen = check_bytes(&path, &sample);
-    assert_eq!(Frame::split(&mut frozen.as_slice().into()), Ok(Some(new.clone())));
-
-    // An earlier release gets the bytes that it would send itself, and `Message` reads both forms.
-    let old = Spoken::Message(frame.map(|_| Message::Put(with_ttl(put, 90_000))));
-    let mut bytes = Vec::new();
-    encode_for(PROTOCOL_TTL_FIELD - 1, &new, &mut bytes).expect("it fits");
-    assert_eq!(bytes, old.encode());
-    assert_eq!(read(&frozen), Ok(Some(old)));
+    check(&path, &sample);
 }
 
 #[test]
-fn an_explanation_has_its_dots_as_text_like_the_first_release() {
+fn an_explanation_has_its_dots_as_text() {
     let dot = |member, counter| Dot::new(Actor::new(member, 0x0a0b_0c0d_0e0f), counter);
     let clock: DotSet = [dot(1, 1), dot(1, 2), dot(1, 4), dot(2, 1)].into_iter().collect();
     let value = ValueInfo {
@@ -196,53 +182,10 @@ fn an_explanation_has_its_dots_as_text_like_the_first_release() {
         names: vec![(MemberNumber(1), "blue".to_owned())],
     };
     let Spoken::Message(frame) = sample(Kind::Answer).spoken else { panic!("a message") };
-    let message = Message::Answer(Answer::Explain(explanation));
+    let message = Payload::Response(Response::Answer(Answer::Explain(explanation)));
     let sample = Sample { spoken: Spoken::Message(Frame { message, ..frame }), fields: vec![] };
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../vectors/explanation.txt");
     check(&path, &sample);
-}
-
-#[test]
-fn an_earlier_release_gets_only_what_it_understands() {
-    let encoded = |protocol, message: Message| {
-        let Spoken::Message(frame) = sample(Kind::Stored).spoken else { panic!("a message") };
-        let mut bytes = Vec::new();
-        encode_for(protocol, &Frame { message, ..frame }, &mut bytes).expect("it fits");
-        bytes
-    };
-    let Spoken::Message(Frame { message: Message::Peer(PeerMessage::Store(store)), .. }) =
-        sample(Kind::Store).spoken
-    else {
-        panic!("a store")
-    };
-    let overwrite = PeerMessage::Store(Store { overwrites: true, ..store.clone() });
-    let Spoken::Message(Frame { message: beside, .. }) = sample(Kind::StoredBeside).spoken else {
-        panic!("a message")
-    };
-    assert_eq!(
-        encoded(4, Message::Peer(overwrite.clone())),
-        encoded(4, Message::Peer(PeerMessage::Store(store.clone())))
-    );
-    assert_eq!(encoded(4, beside.clone()), encoded(4, Message::Peer(PeerMessage::Stored)));
-    assert_ne!(
-        encoded(5, Message::Peer(overwrite)),
-        encoded(5, Message::Peer(PeerMessage::Store(store)))
-    );
-    assert_ne!(encoded(5, beside), encoded(5, Message::Peer(PeerMessage::Stored)));
-    let Spoken::Message(Frame { message: list, .. }) = sample(Kind::List).spoken else {
-        panic!("a message")
-    };
-    // Protocol 5 cannot list keys. Such a member is asked for its counts, whose quick answer shows
-    // that.
-    let count = Count { class: 0, classes: 1, bucket: None, limit: 0 };
-    assert_eq!(
-        encoded(5, list.clone()),
-        encoded(5, Message::Peer(PeerMessage::Count(count.clone())))
-    );
-    assert_ne!(encoded(6, list), encoded(6, Message::Peer(PeerMessage::Count(count))));
-    let counted = |behind| PeerMessage::Counted(Counted { behind, ..Counted::default() });
-    assert_eq!(encoded(4, Message::Peer(counted(3))), encoded(4, Message::Peer(counted(0))));
-    assert_ne!(encoded(5, Message::Peer(counted(3))), encoded(5, Message::Peer(counted(0))));
 }
 
 #[test]

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 use super::Http;
 use crate::start_node;
+use crate::tools::node_config;
 use crate::{Cluster, eventually, free_addr, put};
 
 #[test]
@@ -85,7 +86,7 @@ fn a_node_without_a_cluster_lives_and_is_not_ready() {
         listen: addr,
         seeds: vec![addr.to_string(), absent.to_string()],
         pages: Some(directory.path().to_owned()),
-        ..NodeConfig::new(directory.path().join("n"))
+        ..node_config(directory.path().join("n"))
     };
     let node = start_node(config);
     let mut http = Http::to(addr);

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Answer, Http, JSON, ask, await_waiting};
 use crate::start_node;
+use crate::tools::node_config;
 use crate::{Cluster, eventually};
 
 const EVENTS: (&str, &str) = ("accept", "text/event-stream");
@@ -220,9 +221,9 @@ fn a_stream_takes_fewer_changes_at_a_time_beyond_a_quarter_of_the_request_bytes(
         let config = NodeConfig {
             listen: crate::free_addr(),
             shards: Some(1),
-            limits: Limits { request_bytes: 4 * quarter, ..Limits::default() },
+            limits: Limits { request_bytes: Some(4 * quarter), ..Limits::default() },
             pages: Some(directory.path().to_owned()),
-            ..NodeConfig::new(directory.path().join("n"))
+            ..node_config(directory.path().join("n"))
         };
         let node = start_node(config);
         pages_of_a_backlog(node.addr(), &prefix, 1 + 4 + 16 + 64).into_iter().max()

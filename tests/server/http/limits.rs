@@ -5,6 +5,7 @@ use ringdove_protocol::wire::Level;
 
 use super::{Http, ask};
 use crate::start_node;
+use crate::tools::node_config;
 use crate::{Cluster, free_addr, get};
 
 #[test]
@@ -145,9 +146,9 @@ fn one_body_may_take_all_request_bytes() {
     let directory = tempfile::tempdir().unwrap();
     let config = NodeConfig {
         listen: free_addr(),
-        limits: Limits { request_bytes: LIMIT as u64, ..Limits::default() },
+        limits: Limits { request_bytes: Some(LIMIT as u64), ..Limits::default() },
         pages: Some(directory.path().to_owned()),
-        ..NodeConfig::new(directory.path().join("n"))
+        ..node_config(directory.path().join("n"))
     };
     let addr = config.listen;
     let node = start_node(config);

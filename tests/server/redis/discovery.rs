@@ -155,13 +155,10 @@ fn each_node_names_the_live_nodes_of_its_own_zone_first() {
 
 #[test]
 fn a_node_without_memory_for_keys_is_not_the_primary() {
-    let mut cluster = Cluster::start_unswitched(&[2, 2, 2]);
+    let mut cluster = Cluster::start(&[2, 2, 2]);
     let order = order(&cluster);
     let [a, b, c] = order.map(|node| cluster.addrs[node]);
-    cluster.nodes[order[0]].take().unwrap().stop();
-    let config = NodeConfig { key_memory: Some(8_000), ..cluster.config(order[0]) };
-    cluster.start_node_as(order[0], &config);
-    cluster.wait_until_whole();
+    cluster.restart_with_failing_index(order[0], 8_000);
     Redis::to(b).pipeline(&Vec::from_iter((0..400).map(|number| format!("SET k{number} v"))));
     wait_until_named(a, &[b, c, a]);
     wait_until_named(c, &[b, c]);

@@ -11,7 +11,7 @@ const MIB: usize = 1 << 20;
 
 fn node_with_buffers_of(bytes: usize) -> Cluster {
     let mut cluster = Cluster::start(&[1]);
-    restart_with(&mut cluster, |config| config.limits.request_bytes = bytes as u64);
+    restart_with(&mut cluster, |config| config.limits.request_bytes = Some(bytes as u64));
     cluster
 }
 

@@ -74,8 +74,8 @@ fn each_command_has_one_reply_after_a_series_of_writes_in_every_kind_of_bucket()
 
 #[test]
 fn a_command_that_was_done_in_part_does_not_say_that_nothing_was_written() {
-    let mut cluster = Cluster::start_unswitched(&[1]);
-    restart_with(&mut cluster, |config| config.key_memory = Some(20_000));
+    let mut cluster = Cluster::start(&[1]);
+    cluster.restart_with_failing_index(0, 20_000);
     let mut redis = Redis::to(cluster.addrs[0]);
     let partly = redis.ask(&mset(2_000)).text();
     assert!(partly.starts_with("UNKNOWN") && partly.contains("key-memory"), "{partly}");
@@ -128,7 +128,7 @@ fn a_whole_pipeline_may_be_sent_before_any_reply_is_read() {
 
 #[test]
 fn clients_that_never_read_are_disconnected_at_the_memory_limit_of_all() {
-    let limits = Limits { request_bytes: 48 * MIB as u64, ..Limits::default() };
+    let limits = Limits { request_bytes: Some(48 * MIB as u64), ..Limits::default() };
     let mut cluster = Cluster::start(&[1]);
     restart_with(&mut cluster, |config| config.limits = limits);
     let (mut polite, value) = with_big_value(&cluster);
@@ -151,7 +151,7 @@ fn clients_that_never_read_are_disconnected_at_the_memory_limit_of_all() {
 fn clients_that_read_late_are_slowed_down_and_not_disconnected() {
     let mut cluster = Cluster::start(&[1, 1, 1]);
     let value = with_big_value(&cluster).1;
-    let limits = Limits { request_bytes: 64 * MIB as u64, ..Limits::default() };
+    let limits = Limits { request_bytes: Some(64 * MIB as u64), ..Limits::default() };
     restart_with(&mut cluster, |config| config.limits = limits);
     let mut clients: Vec<_> = (0..6).map(|_| Redis::to(cluster.addrs[0])).collect();
     clients.iter_mut().for_each(|redis| redis.send_raw(&b"GET big\r\n".repeat(30)));

@@ -5,12 +5,10 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 
-use ringdove::server::{Node, NodeConfig};
 use ringdove_protocol::wire::Level;
 
 use super::{Redis, Reply};
-use crate::tools::node_options;
-use crate::{Cluster, free_addr, get, values};
+use crate::{Cluster, get, values};
 
 /// Runs a command while a client at each of these nodes keeps renewing a key, and until each has
 /// renewed it once more.
@@ -86,31 +84,6 @@ fn every_front_tells_the_renewed_deadline_also_after_a_split() {
     assert_eq!(redis.ask("GETEX session PERSIST").text(), "ann");
     assert_eq!(redis.ask("SET session bob KEEPTTL").text(), "OK");
     assert_eq!(redis.ask("TTL session"), Reply::Number(-1));
-}
-
-#[test]
-fn before_the_switch_rewriting_does_not_multiply_a_value() {
-    let directory = tempfile::tempdir().unwrap();
-    let (data, pages) = (directory.path().join("data"), Some(directory.path().to_owned()));
-    let mut options = node_options();
-    options.hold_protocol = true;
-    let config = NodeConfig { listen: free_addr(), pages, ..NodeConfig::new(data) };
-    let node = Node::start_with(config, options).unwrap();
-    crate::wait_until_serving(&node);
-    let mut redis = Redis::to(node.addr());
-    let dots = |redis: &mut Redis| {
-        let got = redis.ask("RD.GET session");
-        Vec::from_iter(got.field("values").items().iter().map(|value| value.field("dot").text()))
-    };
-    for value in ["ann", "ann", "bob", "ann"] {
-        redis.ask(&format!("RD.SET session {value} BLIND"));
-    }
-    let before = dots(&mut redis);
-    assert_eq!(redis.ask("EXPIRE session 1000"), Reply::Number(1));
-    let after = dots(&mut redis);
-    assert_eq!((before.len(), after.len()), (4, 2));
-    assert!(after.iter().all(|dot| !before.contains(dot)), "nothing may be renewed yet");
-    assert!(matches!(redis.ask("TTL session"), Reply::Number(900..=1000)));
 }
 
 /// With five nodes, the first is a replica of some of these keys and forwards the others.

@@ -4,8 +4,7 @@
 use std::collections::BTreeSet;
 use std::thread;
 
-use ringdove_protocol::ring::Feature;
-use ringdove_protocol::wire::{ClusterRequest, Request};
+use ringdove_protocol::wire::{ClusterRequest, Level, Request};
 
 use super::stepped::Stepped;
 use super::{Redis, Reply};
@@ -247,28 +246,30 @@ fn pipelined_commands_on_several_keys_keep_their_order() {
 #[test]
 fn a_flush_that_is_cut_off_says_whether_it_has_deleted_anything() {
     let is_delete = |request: &Request| {
-        matches!(request, Request::Put(_) | Request::Cluster(ClusterRequest::Delete(_)))
+        matches!(
+            request,
+            Request::Put(_) | Request::Operation(_) | Request::Cluster(ClusterRequest::Delete(_))
+        )
     };
-    // Only an older protocol deletes plain keys one by one, so that a cut can come between them.
-    let one_by_one = Feature::Confirmations.protocol() - 1;
+    // At a level other than quorum, plain keys are deleted one by one, so a cut can come between them.
     let in_transaction = ["MULTI", "SET other 1", "FLUSHDB", "SET late 1", "EXEC"];
-    for (protocol, commands, writes, begins, left) in [
-        (Feature::NEWEST_PROTOCOL, &["FLUSHDB"][..], 0, "-NOREPLICAS", 5),
-        (one_by_one, &["FLUSHDB"], 0, "-NOREPLICAS", 5),
-        (one_by_one, &["FLUSHDB"], 2, "-UNKNOWN", 3),
-        (one_by_one, &in_transaction, 2, "*3 +OK -UNKNOWN", 4),
+    for (level, commands, writes, begins, left) in [
+        (None, &["FLUSHDB"][..], 0, "-NOREPLICAS", 5),
+        (Some(Level::Count(2)), &["FLUSHDB"], 0, "-NOREPLICAS", 5),
+        (Some(Level::Count(2)), &["FLUSHDB"], 2, "-UNKNOWN", 3),
+        (Some(Level::Count(2)), &in_transaction, 2, "*3 +OK -UNKNOWN", 4),
     ] {
         let cluster = Cluster::start(&[1, 1, 1]);
         let mut redis = Redis::to(cluster.addrs[1]);
         run(&mut redis, "MSET a 1 b 1 c 1 d 1 e 1");
         let mut deletes = 0;
-        let reply =
-            Stepped::with_protocol(cluster.addrs[0], protocol).run(commands, |_, request| {
-                deletes += usize::from(is_delete(request));
-                if is_delete(request) && deletes == writes + 1 {
-                    cluster.cut_off_first();
-                }
-            });
+        let reply = Stepped::writing_at(cluster.addrs[0], level).run(commands, |_, request| {
+            let is_delete = is_delete(request);
+            deletes += usize::from(is_delete);
+            if is_delete && deletes == writes + 1 {
+                cluster.cut_off_first();
+            }
+        });
         assert!(reply.starts_with(begins), "{reply}");
         assert_eq!(redis.ask("EXISTS a b c d e other late"), Reply::Number(left), "{reply}");
     }
@@ -314,22 +315,6 @@ fn a_flush_sees_the_close_of_its_client_behind_a_long_pipeline() {
     gone.0.get_ref().shutdown(std::net::Shutdown::Write).unwrap();
     let reply = gone.reply().text();
     assert!(reply.starts_with("UNKNOWN the command stopped"), "{reply}");
-}
-
-#[test]
-fn before_protocol_8_a_flush_deletes_all_that_was_there_and_nothing_that_it_has_not_read() {
-    let cluster = Cluster::start(&[2, 1, 1]);
-    let mut redis = Redis::to(cluster.addrs[1]);
-    // More keys than one page has.
-    run(&mut redis, &format!("MSET {} 1", names("k", 0..1_100).replace(' ', " 1 ")));
-    run(&mut redis, "SADD s x; HSET h f v; INCR n; SET busy old");
-    let mut flusher = Stepped::with_protocol(cluster.addrs[0], Feature::Coordinator.protocol() - 1);
-    let reply = flusher.run(&["FLUSHDB"], |_, request| {
-        if matches!(request, Request::Put(write) if write.put.key.key() == b"busy") {
-            run(&mut redis, "SET busy new");
-        }
-    });
-    assert_eq!((&*reply, &*replies(&mut redis, "KEYS *; GET busy")), ("+OK", "busy; new"));
 }
 
 #[test]

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::{Bytes, BytesMut};
-use ringdove_protocol::ring::{Epoch, Feature, MemberNumber, Ring, Token};
+use ringdove_protocol::ring::{Epoch, MemberNumber, Token};
 use ringdove_protocol::testing::rings::{member, ring_of};
-use ringdove_protocol::wire::{self, Frame, Greeting, Header, Hello, Kind, Purpose, Request};
+use ringdove_protocol::wire::{
+    self, Frame, Greeting, Header, Hello, Kind, Level, Purpose, Request,
+};
 use ringdove_resp::{Chunks, Session, Settings};
 
 use crate::TIMEOUT;
@@ -26,17 +28,17 @@ fn now_ms() -> u64 {
 
 impl Stepped {
     pub fn to(addr: SocketAddr) -> Self {
-        Stepped::with_protocol(addr, Feature::NEWEST_PROTOCOL)
+        Stepped::writing_at(addr, None)
     }
 
-    /// A connection that sends the requests of a cluster with three nodes and this protocol.
-    pub fn with_protocol(addr: SocketAddr, protocol: u16) -> Self {
+    /// A connection that sends the requests of a cluster with three nodes, and writes at this level.
+    pub fn writing_at(addr: SocketAddr, level: Option<Level>) -> Self {
         let stream = TcpStream::connect(addr).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        let ring = Ring { protocol, ..ring_of((1..=3).map(member)) };
+        let ring = ring_of((1..=3).map(member));
         let mut settings = Settings::new(1, rand::random());
-        settings.switched_ring =
-            ring.has(Feature::Renewals).then(|| (Arc::new(ring), MemberNumber(1)));
+        settings.ring = Some((Arc::new(ring), MemberNumber(1)));
+        settings.write.level = level;
         let session = Session::new(settings);
         let mut stepped = Stepped { session, stream, received: BytesMut::new() };
         let mut hello = Vec::new();

@@ -1,6 +1,7 @@
 //! A running node and its files: changed secrets, renewed certificates, and files that fail to
 //! load.
 
+use ringdove::server::{Node, NodeConfig};
 use std::os::unix::fs::symlink;
 use std::time::SystemTime;
 
@@ -9,7 +10,7 @@ use rcgen::{CertificateParams, KeyPair, date_time_ymd};
 use super::rights::over_redis;
 use super::*;
 use crate::start_node;
-use crate::tools::node_options;
+use crate::tools::node_config;
 
 const ACCESS: &[u8] = b"GET /v1/access HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
 const DAY: i64 = 24 * 3600;
@@ -135,7 +136,7 @@ fn a_certificate_that_is_invalid_or_unreadable_is_named_and_holds_up_no_secret()
         secret_file: Some(secrets_in(home, &[&new, &old], "")),
         tls_cert: Some(home.join("cert")),
         tls_key: Some(home.join("key")),
-        ..NodeConfig::new(home.join("n"))
+        ..node_config(home.join("n"))
     });
     let reader = token(&new, Role::Read, "*");
     let client = connect(listen, &reader).unwrap();
@@ -187,11 +188,13 @@ fn the_certificate_follows_the_advertised_name_to_a_new_address() {
         advertise: Some(([127, 0, 0, 2], listen.port()).into()),
         pages: Some(directory.path().to_owned()),
         secret_file: Some(secrets_in(directory.path(), &[&secret], "")),
-        ..NodeConfig::new(directory.path().join("n"))
+        ..node_config(directory.path().join("n"))
     };
-    let mut options = node_options();
-    options.advertised_name = Some(format!("127.0.0.3:{}", listen.port()));
-    let _node = Node::start_with(config, options).unwrap();
+    let _node = Node::start(NodeConfig {
+        advertised_name: Some(format!("127.0.0.3:{}", listen.port())),
+        ..config
+    })
+    .unwrap();
     let pem = authority_pem(&Secrets::from(secret));
     eventually("the certificate names the new address", || {
         let mut roots = RootCertStore::empty();

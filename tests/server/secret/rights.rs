@@ -33,7 +33,7 @@ fn may(wanted: (&str, Option<Role>), role: Option<Role>, buckets: &str) -> bool 
 
 fn over_native(at: SocketAddr, what: &str, token: &Token) -> Option<bool> {
     let client = connect(at, token).expect("every token lets its holder in");
-    let ask = |question| client.submit(Message::Question(question));
+    let ask = |question| client.ask(question);
     let bucket = |name| ringdove::key::Key::new(name, b"k").unwrap();
     let ended = match what {
         "read a" => rt::block_on(client.get(&bucket("a")).send()).map(drop),
@@ -54,8 +54,8 @@ fn over_native(at: SocketAddr, what: &str, token: &Token) -> Option<bool> {
     };
     match ended {
         Ok(()) => Some(true),
-        Err(ClientError::Refused(failure)) if failure.message.contains("needs the role") => {
-            assert_eq!(failure.code, FailureCode::Refused);
+        Err(RequestError::Refused(failure)) if failure.to_string().contains("needs the role") => {
+            assert_eq!(failure.code(), FailureCode::Refused);
             Some(false)
         }
         Err(other) => panic!("{what}: {other}"),

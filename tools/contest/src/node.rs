@@ -70,7 +70,7 @@ fn ring(count: usize) -> Ring {
     // Partitions play no part here: one is enough.
     let row = members.iter().take(3).map(|member| member.number).collect();
     let partitions = Slot::new(0).map(|slot| Partition::settled(slot, row)).into_iter().collect();
-    Ring { members, partitions, ..ring }.with_all_features()
+    Ring { members, partitions, ..ring }
 }
 
 impl Node {

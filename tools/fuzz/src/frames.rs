@@ -6,9 +6,8 @@ use std::sync::LazyLock;
 use bytes::{Bytes, BytesMut};
 use ringdove_protocol::wire::control::ControlMessage;
 use ringdove_protocol::wire::{
-    Frame, Greeting, HEADER_BYTES, Header, Kind, MessageRef, Options, PROTOCOL_FAILURE_REASONS,
-    PROTOCOL_TTL_FIELD, Payload, RelayRef, Request, Response, Ttl, Way, WireError, decode, encode,
-    encode_for, is_plain_reply, split_raw, strip_failure_reason,
+    Frame, Greeting, HEADER_BYTES, Header, Kind, MessageRef, Payload, RelayRef, Request, Response,
+    WireError, encode, is_plain_reply, split_raw,
 };
 
 use crate::memory;
@@ -16,8 +15,6 @@ use crate::memory;
 const LENGTH_AT: usize = 0;
 const CHECKSUM_AT: usize = 4;
 const CHECKED_FROM: usize = 8;
-/// The option of a put that announces its TTL field.
-const HAS_TTL: u8 = 32;
 const FORMATS: &str = include_str!("../../../src/protocol/wire/README.md");
 
 pub(crate) fn check(bytes: &[u8]) {
@@ -35,40 +32,17 @@ pub(crate) fn check(bytes: &[u8]) {
             comes_back(header, &body, Greeting::decode, Greeting::encode)
         }
         Kind::Control => comes_back(header, &body, ControlMessage::decode, ControlMessage::encode),
-        Kind::Operation | Kind::Cluster => {
-            comes_back(header, &body, Frame::<Request>::decode, encode)
-        }
-        Kind::WriteBatch
-        | Kind::Publish
-        | Kind::ReadJournal
-        | Kind::JournalPage
-        | Kind::Confirm
-        | Kind::Confirmed
-        | Kind::CommandBatch
-        | Kind::ReplyBatch
-        | Kind::Time
-        | Kind::Copy
-        | Kind::Activity
-        | Kind::EndWait => comes_back(header, &body, Frame::<Payload>::decode, encode),
-        Kind::Policies | Kind::ClusterAnswer | Kind::Results | Kind::Watched => {
-            comes_back(header, &body, Frame::<Response>::decode, encode)
-        }
         Kind::Relay | Kind::Relayed => {
             check_relay(header, &body);
             comes_back(header, &body, Frame::<Payload>::decode, encode)
         }
-        _ => comes_back(header, &body, |header, body| decode(header, body.clone()), encode),
+        _ => comes_back(header, &body, Frame::<Payload>::decode, encode),
     };
     assert!(
         again.is_some() || MessageRef::read(header.kind, &body).is_none(),
         "a usual message is no message"
     );
     assert!(again.is_some() || !is_plain_reply(header.kind, &body), "a plain reply is no message");
-    // Nodes read the same bytes as a `Payload`, which also translates old encodings.
-    if ![Way::Opening, Way::Opened, Way::Control].contains(&header.kind.way()) {
-        let as_payload = comes_back(header, &body, Frame::<Payload>::decode, encode);
-        assert_eq!(as_payload.is_some(), again.is_some(), "only one decoder accepts the frame");
-    }
     if let Ok(frame) = Frame::<Response>::decode(header, &body) {
         check_failure(&frame);
     }
@@ -77,20 +51,14 @@ pub(crate) fn check(bytes: &[u8]) {
     {
         check_write(&frame, &body);
     }
-    // The released `Message` has no field for a TTL, and writes it again in the old form.
-    let has_ttl_field = header.kind == Kind::Put && body.get(2).is_some_and(|it| it & HAS_TTL != 0);
     if let Some(again) = again
         && !is_packed(header.kind)
-        && !has_ttl_field
-        // Neither has it fields for the options of a request.
-        && Options::from_flags(header.flags) == Options::NONE
     {
         assert_eq!(again, sealed, "a message with a fixed body has two encodings");
     }
 }
 
-/// Checks that the fast path reads the same TTL as the decoder, and that it survives the old
-/// encoding.
+/// Checks that the fast path reads the same TTL as the decoder.
 fn check_write(frame: &Frame<Request>, body: &[u8]) {
     let Request::Put(write) = &frame.message else { return };
     if let Some(MessageRef::Put(fast)) = MessageRef::read(Kind::Put, body) {
@@ -101,13 +69,6 @@ fn check_write(frame: &Frame<Request>, body: &[u8]) {
         encode(frame, &mut encoded).expect("a small write fits");
         assert_eq!(forwarded, encoded[HEADER_BYTES..], "the two paths forward other bytes");
     }
-    let mut old = Vec::new();
-    encode_for(PROTOCOL_TTL_FIELD - 1, frame, &mut old).expect("a small write fits");
-    let read = Frame::<Request>::split(&mut BytesMut::from(&old[..])).expect("an own frame");
-    let without_deadline = write.clone().with_ttl(write.ttl.map(|ttl| Ttl::of_ms(ttl.ms)));
-    let options = write.options.with_by_policy(false).with_no_default_ttl(false);
-    let expected = Request::Put(without_deadline.with_options(options));
-    assert_eq!(read.map(|frame| frame.message), Some(expected));
 }
 
 /// Checks that the fast path takes only relayed writes that the decoder accepts, and reads the same
@@ -128,15 +89,10 @@ fn check_relay(header: Header, body: &Bytes) {
     }
 }
 
-/// Checks that a failure can be shown, and that cutting its reason off gives the older encoding.
+/// Checks that a failure can be shown.
 fn check_failure(frame: &Frame<Response>) {
     let Response::Failure(reason) = &frame.message else { return };
     assert!(reason.problem().len() <= reason.to_string().len(), "{reason:?}");
-    let (mut newest, mut older, mut stripped) = (Vec::new(), Vec::new(), Vec::new());
-    encode(frame, &mut newest).expect("a small message fits");
-    encode_for(PROTOCOL_FAILURE_REASONS - 1, frame, &mut older).expect("a small message fits");
-    strip_failure_reason(&newest, &mut stripped);
-    assert_eq!(stripped, older);
 }
 
 /// The frame with a corrected length and checksum.

@@ -9,7 +9,7 @@ use ringdove::security::{ClusterSecret, Grant, Role, Token};
 use ringdove_protocol::causality::{Actor, Dot, DotSet};
 use ringdove_protocol::ring::steps::SettingChange;
 use ringdove_protocol::wire::control::{ChangeRequest, ControlMessage, Vote};
-use ringdove_protocol::wire::{Basis, HEADER_BYTES, Message, Put, peek, split, split_raw};
+use ringdove_protocol::wire::{HEADER_BYTES, peek, split_raw};
 
 /// The files of a folder in `tests`, by name.
 fn files(folder: &str) -> Vec<PathBuf> {
@@ -50,16 +50,11 @@ fn failures() -> Vec<Vec<u8>> {
     std::iter::from_fn(next).collect()
 }
 
-/// The bodies of the frozen operations, and the context of the frozen put that encodes a renewal.
+/// The bodies of the frozen operations.
 pub(crate) fn operations() -> Vec<Vec<u8>> {
     let operation = frozen("vectors/wire", |file| file.contains("Operation")).concat();
-    let put = frozen("vectors", |file| file.contains("renewal-put")).concat();
-    let put = split(&mut BytesMut::from(&put[..])).expect("a frozen frame").expect("all of it");
-    let Message::Put(Put { basis: Basis::Context(renewal), .. }) = put.message else {
-        panic!("the frozen message is another one")
-    };
     let commands = frozen("vectors", |file| file.contains("types-commands")).concat();
-    vec![operation[HEADER_BYTES..].to_vec(), commands[HEADER_BYTES..].to_vec(), renewal.to_vec()]
+    vec![operation[HEADER_BYTES..].to_vec(), commands[HEADER_BYTES..].to_vec()]
 }
 
 pub(crate) fn datagrams() -> Vec<Vec<u8>> {

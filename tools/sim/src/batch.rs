@@ -112,11 +112,10 @@ pub fn replay_command(seed: u64, options: Options) -> String {
     };
     let stay = if options.disks_stay { " --disks-stay" } else { "" };
     let cache = if options.small_cache { " --small-cache" } else { "" };
-    let protocol = options.protocol.map_or_else(String::new, |it| format!(" --protocol {it}"));
     let feature = if options.broken.is_some() { " --features canaries" } else { "" };
     let without = options.broken.map_or_else(String::new, |rule| format!(" --without {rule:?}"));
     format!(
-        "cargo run -p ringdove-sim{feature} -- replay {seed}{nodes}{profile}{stay}{cache}{protocol}{without}"
+        "cargo run -p ringdove-sim{feature} -- replay {seed}{nodes}{profile}{stay}{cache}{without}"
     )
 }
 

@@ -168,7 +168,6 @@ pub(crate) const INDEX: &[Rule] = &[
     Rule::NamesEndTogether,
     Rule::NameOfAnyEntry,
     Rule::NamesHaveNoSlot,
-    Rule::OldKeysNamed,
 ];
 
 /// The rules of history.

@@ -9,11 +9,8 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use ringdove_protocol::ring::{Feature, PROTOCOL_UNSWITCHED};
-
 use crate::batch::{ENOUGH, Exercised, replay_command, run_seeds};
 use crate::{Options, Profile, Violation, run};
-use clap::builder::RangedI64ValueParser;
 use clap::{Parser, Subcommand};
 
 /// Run whole Ringdove clusters on virtual time, each from one seed, and check every promise.
@@ -44,9 +41,6 @@ enum Command {
         /// Keep the index on the disk, with a cache of a few entries, and damage its files.
         #[arg(long)]
         small_cache: bool,
-        /// Hold the cluster at this protocol, or at the oldest that a history's clients can use.
-        #[arg(long, value_parser = protocol())]
-        protocol: Option<u16>,
         #[command(flatten)]
         switch: Switch,
         /// Stop after this many failures.
@@ -69,9 +63,6 @@ enum Command {
         /// Keep the index on the disk, as in the run.
         #[arg(long)]
         small_cache: bool,
-        /// The protocol, as in the run.
-        #[arg(long, value_parser = protocol())]
-        protocol: Option<u16>,
         #[command(flatten)]
         switch: Switch,
         /// Write the clients' requests and answers to this file, a JSON object per line, and do not
@@ -164,10 +155,6 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
     if first < end { Ok(first..end) } else { Err(wrong()) }
 }
 
-fn protocol() -> RangedI64ValueParser<u16> {
-    clap::value_parser!(u16).range(i64::from(PROTOCOL_UNSWITCHED)..=Feature::NEWEST_PROTOCOL.into())
-}
-
 #[cfg(feature = "canaries")]
 fn rule(text: &str) -> Result<ringdove_protocol::rules::Rule, String> {
     let mut rules = ringdove_protocol::rules::Rule::ALL.into_iter();
@@ -185,38 +172,19 @@ macro_rules! say {
 /// succeeded.
 pub fn main(arguments: impl IntoIterator<Item = OsString>, out: &mut dyn Write) -> bool {
     match Arguments::parse_from(arguments).command {
-        Command::Run {
-            seeds,
-            nodes,
-            profile,
-            disks_stay,
-            small_cache,
-            protocol,
-            switch,
-            failures,
-        } => {
+        Command::Run { seeds, nodes, profile, disks_stay, small_cache, switch, failures } => {
             let nodes = nodes.map(|nodes| nodes as usize);
             let options = Options {
                 nodes,
                 profile,
                 disks_stay,
                 small_cache,
-                protocol,
                 broken: switch.broken(),
                 ..Options::default()
             };
             run_batch(out, seeds, options, failures)
         }
-        Command::Replay {
-            seed,
-            nodes,
-            profile,
-            disks_stay,
-            small_cache,
-            protocol,
-            switch,
-            export,
-        } => {
+        Command::Replay { seed, nodes, profile, disks_stay, small_cache, switch, export } => {
             let nodes = nodes.map(|nodes| nodes as usize);
             let (trace, exported) = (export.is_none(), export.is_some());
             let options = Options {
@@ -224,7 +192,6 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>, out: &mut dyn Write) 
                 profile,
                 disks_stay,
                 small_cache,
-                protocol,
                 trace,
                 export: exported,
                 broken: switch.broken(),

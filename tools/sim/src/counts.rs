@@ -196,12 +196,6 @@ counts! {
     shared_forwards "forwarded batches of several",
     /// Batched commands that were sent again as requests.
     declined "declined commands",
-    /// Histories of a cluster before its first protocol switch.
-    protocol_6_runs "histories at protocol 6",
-    /// Histories of a cluster that has switched to protocol 7.
-    protocol_7_runs "histories at protocol 7",
-    /// Histories of a cluster that has switched to protocol 8.
-    protocol_8_runs "histories at protocol 8",
     /// Reads of the past that were compared with the calls.
     snapshots "snapshots checked",
     /// Those of them that were made during the faults.
@@ -415,13 +409,6 @@ impl Counts {
     /// The labels of the first counter that runs of the profile `all` must reach, and of the one
     /// after the last.
     const OF_ALL: [&str; 2] = ["transactions", "stages of directed histories"];
-
-    /// Counts a history that has ended with this protocol, if that is an older one.
-    pub(crate) fn note_protocol(&mut self, protocol: u16) {
-        self.protocol_6_runs += u64::from(protocol == 6);
-        self.protocol_7_runs += u64::from(protocol == 7);
-        self.protocol_8_runs += u64::from(protocol == 8);
-    }
 
     /// The counters that only runs with sites must reach, with their labels.
     pub fn of_sites(&self) -> Vec<(&'static str, u64)> {

@@ -198,15 +198,6 @@ fn a_slow_node_is_hidden_and_hands_its_keys_over_in_order() {
 }
 
 #[test]
-fn histories_with_older_protocols_keep_every_promise() {
-    exercising(
-        0..600,
-        Profile::Older,
-        claims!(protocol_6_runs, protocol_7_runs, protocol_8_runs, renewals, expired, ok_calls),
-    );
-}
-
-#[test]
 fn repeated_removals_and_nodes_that_were_away_keep_every_promise() {
     exercising(0..300, Profile::Outages, claims!(repeated_calls, snapshot_rollbacks, actors_kept));
 }
@@ -302,7 +293,7 @@ fn new_seeds_of_every_profile_keep_every_promise() {
 }
 
 /// Seeds that once broke a promise, each with the options of that history:
-/// `SEED [nodes N] [profile NAME] [disks stay] [cache small] [protocol N]`, and after a `#` what it
+/// `SEED [nodes N] [profile NAME] [disks stay] [cache small]`, and after a `#` what it
 /// found.
 #[test]
 fn regression_seeds_pass() {
@@ -328,7 +319,6 @@ fn regression_seeds_pass() {
                     assert_eq!(value, "small", "the cache is small, or nothing is said of it");
                     options.small_cache = true;
                 }
-                "protocol" => options.protocol = Some(value.parse().expect("a protocol")),
                 other => panic!("{other:?} is no word of this list"),
             }
         }

@@ -73,9 +73,6 @@ pub struct Options {
     pub disks_stay: bool,
     /// Whether the index is on the disk, with a cache of a few entries and faults of its own.
     pub small_cache: bool,
-    /// The protocol of the ring in place of the profile's. A history whose clients need a newer one
-    /// gets that.
-    pub protocol: Option<u16>,
     /// Whether the trace is kept.
     pub trace: bool,
     /// Whether the history is kept, as JSON lines.

@@ -58,8 +58,6 @@ pub(crate) struct Node {
     pub(crate) unnoticed_until: Duration,
     /// Whether a bit on the node's disks has flipped since its last start.
     pub(crate) corrupt: bool,
-    /// Whether the node has yet to move its index to the disk, as before an upgrade.
-    pub(crate) keeps_index_in_memory: bool,
     /// Whether the node's disks are full.
     pub(crate) full: bool,
     /// How often the node was started.
@@ -212,7 +210,6 @@ impl Node {
             slowdown: 1,
             unnoticed_until: Duration::ZERO,
             corrupt: false,
-            keeps_index_in_memory: false,
             full: false,
             starts: 0,
             pauses: 0,
@@ -296,8 +293,7 @@ impl Node {
         assert!(self.process.is_none(), "a node runs once at a time");
         self.starts += 1;
         let shards = self.disks.len() as u16;
-        let mut options = Options { last_actor_nonce: self.last_actor_nonce, ..start.options };
-        options.index.is_on_disk &= !self.keeps_index_in_memory;
+        let options = Options { last_actor_nonce: self.last_actor_nonce, ..start.options };
         let open = |disk: &MemoryDisk| Store::open(disk.clone(), options).map(|(store, _)| store);
         let mut stores: Vec<_> = self.disks.iter().map(open).collect::<Result<_, _>>()?;
         let ends = |stores: &[Store]| stores.iter().map(Store::end).collect();

@@ -110,13 +110,12 @@ pub(crate) fn member(
     }
 }
 
-/// The founding ring, with the protocol and the policy of the mix.
+/// The founding ring, with the policy of the mix.
 pub(crate) fn ring(mix: &Mix) -> Ring {
     let founder = |place| member(mix, place, MemberNumber(place as u16 + 1), 1, Epoch(1));
     let members = (0..mix.shards.len()).map(founder).collect();
     let settings = Settings { copies: mix.copies, ..Settings::default() };
     let mut ring = found(ClusterId(1), Secret([7; 16]), members, settings);
-    ring.protocol = mix.protocol;
     if !mix.coordinator.is_preferred() {
         let mut policy = BucketPolicy::default();
         policy.coordinator = mix.coordinator;

@@ -58,7 +58,7 @@ pub enum Kind {
 impl Nodes {
     /// So many nodes with this many keys, each with a value of so many bytes.
     pub fn new(count: u16, keys: u32, value_bytes: usize) -> Self {
-        let ring = Arc::new(rings::ring_of((1..=count).map(rings::member)).with_all_features());
+        let ring = Arc::new(rings::ring_of((1..=count).map(rings::member)));
         let start = |number: u16| {
             let index = IndexOptions { is_on_disk: true, memory: 0, ..IndexOptions::IN_MEMORY };
             let options = Options { index, ..Options::default() };

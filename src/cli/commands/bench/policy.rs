@@ -2,7 +2,7 @@
 //!
 //! The benchmark looks the policy up itself, so that its report names the levels that it used.
 
-use ringdove_client::{FailureReason, InvalidRequest, RequestError};
+use ringdove_client::{FailureReason, RequestError};
 use ringdove_protocol::ring::{BucketPolicy, Policies};
 use ringdove_protocol::wire::Consistency;
 
@@ -50,8 +50,6 @@ pub(super) async fn resolve(
     let mut policies = Policies::default();
     match client.policies().await {
         Ok(all) => all.iter().for_each(|(pattern, policy)| policies.set(pattern, Some(*policy))),
-        // A cluster with such a node has no policies.
-        Err(RequestError::Invalid(InvalidRequest::NodeTooOld { .. })) => {}
         Err(RequestError::Refused(FailureReason::Forbidden(_))) => {
             output.note("this token cannot list bucket policies, so the benchmark uses quorums");
         }

@@ -20,7 +20,7 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::log_queue;
 use crate::cli::words::list;
-use crate::server::{Links, Node, NodeConfig, NodeOptions, StartError};
+use crate::server::{Links, Node, NodeConfig, StartError};
 
 /// The names of the nodes.
 const NAMES: RangeInclusive<char> = 'a'..='z';
@@ -166,10 +166,10 @@ impl Nodes {
             segment_bytes: SEGMENT_BYTES,
             pages: Some(self.directory.0.clone()),
             links: self.links.clone(),
+            timeout_factor: self.timeout_factor,
             ..NodeConfig::new(self.directory.0.join(&instance.name))
         };
-        let options = NodeOptions { timeout_factor: self.timeout_factor, ..NodeOptions::default() };
-        instance.node = Some(Node::start_with(config, options)?);
+        instance.node = Some(Node::start(config)?);
         Ok(())
     }
 

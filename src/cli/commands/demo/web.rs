@@ -118,7 +118,7 @@ pub(super) fn run(common: &Common, args: &DemoArgs, output: &mut Output) -> Resu
 
 async fn set_story_policy(nodes: &Nodes) -> Result<(), CliError> {
     let client =
-        Client::connect(&[nodes.addr(0).to_string()], default_options(nodes.timeout_factor))
+        Client::open(&[nodes.addr(0).to_string()], default_options(nodes.timeout_factor), None)
             .await?;
     let mut policy = BucketPolicy::default();
     policy.available = true;

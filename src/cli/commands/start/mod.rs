@@ -24,8 +24,7 @@ use crate::cli::render::json_line;
 use crate::cli::settings::Settings;
 use crate::cli::words::{count, list};
 use crate::server::{
-    Limits, Links, Node, NodeConfig, NodeOptions, OwnStatus, SECURE, StartError, SyncMode,
-    has_damaged_notes,
+    Limits, Node, NodeConfig, OwnStatus, SECURE, StartError, SyncMode, has_damaged_notes,
 };
 
 /// The interval at which the node is polled until it serves.
@@ -64,7 +63,7 @@ pub(crate) fn start(
     };
     let how = describe_fsync(settings.sync);
     report_event(output, "data", None, &format!("data in {data} ({whose}), synced {how}"));
-    let node = Node::start_with(config, options_of(&settings, common))
+    let node = Node::start(NodeConfig { timeout_factor: common.timeout_factor, ..config })
         .map_err(|error| start_error(&error, &settings))?;
     // Whoever reads the next lines may ask the node to stop at once, and that signal must not be lost.
     let signals = rt::StopSignals::listen();
@@ -163,19 +162,16 @@ fn config_of(settings: &Settings, output: &mut Output) -> Result<NodeConfig, Cli
         secret_file: settings.secret_file.clone(),
         tls_cert: settings.tls_cert.clone(),
         tls_key: settings.tls_key.clone(),
-        limits: Limits { requests: settings.requests, ..Limits::default() },
+        limits: Limits {
+            requests: settings.requests,
+            request_bytes: settings.request_bytes,
+            hint_bytes: settings.hint_bytes,
+        },
         key_memory: settings.key_memory,
         pages: settings.pages.clone(),
         restored: settings.restored,
         keep_id: settings.keep_id,
         salvage: settings.salvage,
-        links: Links::new(),
-        ..NodeConfig::new(&settings.data)
-    })
-}
-
-fn options_of(settings: &Settings, common: &Common) -> NodeOptions {
-    NodeOptions {
         advertised_name: settings.advertise.as_deref().and_then(addresses::name_in),
         expect: settings.expect,
         cluster: settings.cluster.clone(),
@@ -184,12 +180,8 @@ fn options_of(settings: &Settings, common: &Common) -> NodeOptions {
         hold_protocol: settings.hold_protocol,
         replace_by_name: settings.replace_by_name,
         no_console: settings.no_console,
-        memory: None,
-        request_bytes: settings.request_bytes,
-        hint_bytes: settings.hint_bytes,
-        default_timeout: None,
-        timeout_factor: common.timeout_factor,
-    }
+        ..NodeConfig::new(&settings.data)
+    })
 }
 
 /// The host names by which HTTP clients may call the node: those in its addresses, and those in
@@ -226,10 +218,13 @@ fn start_error(error: &StartError, settings: &Settings) -> CliError {
             Exit::Error,
             format!("free space on the disk of {}, then start again", settings.data.display()),
         ),
-        StartError::Config(_) | StartError::Shards { .. } => {
+        StartError::Config(_) | StartError::Shards { .. } | StartError::Secret(_) | StartError::CannotHoldProtocol => {
             (Exit::Usage, "correct the setting and start again".to_owned())
         }
-        StartError::Secret(_) => (Exit::Usage, "correct the setting and start again".to_owned()),
+        StartError::NeedsFullStop { .. } => (
+            Exit::Error,
+            "the older release can still open this directory, so start the node with that until all can be stopped".to_owned(),
+        ),
         StartError::Listen { why, .. } if why.kind() != ErrorKind::AddrInUse => (
             Exit::Error,
             "choose an address of this machine with --listen; '[::]:7400' takes all of them".to_owned(),

@@ -252,7 +252,7 @@ impl Succession {
         // Saying "ready" rules out a founding vote, so wait for a member that could admit this
         // node.
         if !others_call && founders.is_none() {
-            if self.recent.nodes.values().any(|heard| heard.member) || self.hears_old_member(core) {
+            if self.recent.nodes.values().any(|heard| heard.member) || self.hears_member(core) {
                 self.offer(core);
             }
             return;
@@ -282,8 +282,8 @@ impl Succession {
         }
     }
 
-    /// Whether a member of an earlier release answers. Its hellos carry no history.
-    fn hears_old_member(&self, core: &Core) -> bool {
+    /// Whether a member answers. The hellos of one that never changed its ID carry no history.
+    fn hears_member(&self, core: &Core) -> bool {
         let Phase::Founding(founding) = &core.phase else { return false };
         core.me.state.bound.is_some_and(|cluster| founding.hears_member(&core.me, cluster))
     }

@@ -114,8 +114,11 @@ fn range_context_of(core: &Core, slot: Slot, page: &AntiEntropyPage) -> Option<R
         .is_none_or(|it| Some(&it.last) <= after.as_ref());
     // Only the marks of serial operations need the turns, and those keep a context of their own.
     let context = page.clock.about(|actor| actor != Actor::TURNS);
-    (is_free && page.entries.len() >= core.config.range_context_keys_min && core.has_copying())
-        .then_some(RangeContext { after, last, context })
+    (is_free && page.entries.len() >= core.config.range_context_keys_min).then_some(RangeContext {
+        after,
+        last,
+        context,
+    })
 }
 
 /// Joins a page into this shard's copy of the slot. Returns whether its keys got a range context.

@@ -41,7 +41,7 @@ impl AntiEntropy {
         // A former replica pulls nothing. It only lets the others pull from it.
         let pulled = shared.filter(|index| view.ring.partitions[*index].is_sent(view.me));
         let (omitted, compared): (Vec<_>, Vec<_>) =
-            pulled.partition(|index| self.is_known_to_differ(core, view, *index));
+            pulled.partition(|index| self.is_known_to_differ(view, *index));
         let round = self.rounds.entry((peer, class)).or_default();
         round.is_repeat = round.request != 0;
         round.count += 1;
@@ -67,9 +67,9 @@ impl AntiEntropy {
     }
 
     /// Whether comparing a partition would only cost traffic, because it is being pulled, or its copy is paused.
-    fn is_known_to_differ(&self, core: &Core, view: &View, index: usize) -> bool {
+    fn is_known_to_differ(&self, view: &View, index: usize) -> bool {
         view.ring.paused && view.ring.partitions[index].incoming() == Some(view.me)
-            || self.is_pulling_partition(core, &view.ring, index)
+            || self.is_pulling_partition(&view.ring, index)
     }
 
     /// Answers a peer's summary with the fingerprints of all slots in the partitions that differ.
@@ -96,7 +96,7 @@ impl AntiEntropy {
             let Some(index) = core.shared_partition(from, &view, first) else { continue };
             // A copy that is being filled differs in every slot, and counts for nothing yet.
             if view.ring.partitions[index].incoming() == Some(view.me)
-                && self.is_known_to_differ(core, &view, index)
+                && self.is_known_to_differ(&view, index)
             {
                 continue;
             }
@@ -114,7 +114,7 @@ impl AntiEntropy {
             }
         }
         // Equal replicas send no answer, so idle traffic is one summary for each round.
-        if !partitions.is_empty() || !equal.is_empty() || recovering && core.has_copying() {
+        if !partitions.is_empty() || !equal.is_empty() || recovering {
             let recovering = lacking;
             let hashes = SlotHashes { slots, partitions, class, classes, equal, recovering };
             core.send_comparison(from, head, hashes.slots.len(), PeerMessage::SlotHashes(hashes));

@@ -169,10 +169,9 @@ impl AntiEntropy {
 
     /// Whether slots of a partition are being pulled. Comparing it would tell little then, and on a slow link
     /// the fingerprints would take as long as the pages.
-    fn is_pulling_partition(&self, core: &Core, ring: &Ring, index: usize) -> bool {
+    fn is_pulling_partition(&self, ring: &Ring, index: usize) -> bool {
         let first = ring.partitions[index].first;
-        // An earlier release is silent when it declines a page.
-        let in_flight = self.stages.active(first..).next().filter(|_| core.has_copying());
+        let in_flight = self.stages.active(first..).next();
         [self.queue.next_from(first), in_flight]
             .into_iter()
             .flatten()

@@ -419,7 +419,7 @@ pub(in crate::shard) fn send_page(core: &mut Core, pending: PendingPage, mut val
     let filled =
         entries.into_iter().map(|(key, entry)| (key, entry.map(|dot, _| values.remove(&dot))));
     page.entries = filled.collect();
-    let limits = PageLimits::of(head.token).filter(|_| core.has_copying());
+    let limits = PageLimits::of(head.token);
     let head = Head { token: PageLimits::token_of_wait(core.now.elapsed - asked_at), ..head };
 
     let most = limits

@@ -40,10 +40,6 @@ impl AntiEntropy {
         let mut settling = view.ring.partitions.iter().filter_map(|at| at.settling());
         let may_be_behind =
             self.may_have_missed_writes(core) || settling.any(|(member, _)| member == view.me);
-        if !core.has_copying() {
-            let own = CopyProgress { may_be_behind, ..CopyProgress::default() };
-            return Vec::from_iter(may_be_behind.then_some((view.me, own)));
-        }
         let mut parts = BTreeMap::<MemberNumber, CopyProgress>::new();
         let own = parts.entry(view.me).or_default();
         // A shard may be asked about several classes, and its meter counts once.

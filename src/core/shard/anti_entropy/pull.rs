@@ -334,18 +334,13 @@ impl AntiEntropy {
         // flood the link if that suddenly changes.
         let expected = self.average_page_bytes.unwrap_or(share);
         let bytes = share.min(REQUEST_BYTES_MIN + 4 * expected);
-        // Earlier releases ignore the limits.
-        let charge =
-            PAGE_OVERHEAD + if core.has_copying() { expected.min(bytes) } else { expected };
+        let charge = PAGE_OVERHEAD + expected.min(bytes);
         core.copying.window.on_sent(core.now.elapsed, id, peer, charge);
         // On a fast link the round trips are no brake, so the crawl gets as small a share of the rate.
         let weight = if is_crawling { CRAWL_ROUND_TRIPS } else { 1 };
         core.charge_copy_rate(charge as i64 * i64::from(weight));
         let window = &core.copying.window;
-        let is_distant = slots < REQUESTS_PER_WINDOW
-            && window.is_distant(peer)
-            && core.has_copying()
-            && !is_crawling;
+        let is_distant = slots < REQUESTS_PER_WINDOW && window.is_distant(peer) && !is_crawling;
         // A source sends nothing while it reads a page, and must not be taken for silent.
         let readable = self.source_read_rate.unwrap_or(REQUEST_BYTES_MAX / 4).max(bytes);
         let page_bytes = if is_distant {
@@ -403,10 +398,6 @@ impl AntiEntropy {
             return self.exchanges.restore(id, exchange);
         }
         note_failure(core, StuckCause::Broken(from));
-        if !core.has_copying() {
-            // The full pages of an earlier release may have been too much for the link.
-            self.average_page_bytes.get_or_insert(core.config.page_bytes);
-        }
         if exchange.return_to_first_source() {
             core.copying.window.cancel(id);
             return self.continue_exchange(core, id, exchange);

@@ -24,7 +24,7 @@ mod replies;
 
 use std::time::Duration;
 
-use ringdove_protocol::ring::{Feature, MemberNumber, Slot, Token};
+use ringdove_protocol::ring::{MemberNumber, Slot, Token};
 use ringdove_protocol::wire::{
     BatchedCommand, BatchedMessage, BatchedReply, CommandBatch, CommandRunner, KeyAccess, Level,
     Options, REPLY_BYTES_MAX, ReplyBatchBuilder,
@@ -187,11 +187,7 @@ impl Shard {
     }
 
     fn on_batch(&mut self, source: Source, batch: CommandBatch) {
-        // A member that forwards commands has heard of the switch, perhaps before this node.
-        let is_switched = matches!(source, Source::Member(..))
-            || self.core.view.as_ref().is_some_and(|it| it.ring.has(Feature::Confirmations));
-        let is_admitted = is_switched
-            && self.batches.runner.is_some()
+        let is_admitted = self.batches.runner.is_some()
             && self.has_room_for(batch.count().into(), batch.as_bytes().len());
         let mut to_confirm = Vec::new();
         let mut overwrites = Vec::new();

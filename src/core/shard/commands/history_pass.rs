@@ -29,7 +29,7 @@ use ringdove_protocol::wire::{Command, HistoryCommand, Level, Options};
 use super::Coordinator;
 use crate::shard::core::Core;
 use crate::shard::event::Effect;
-use crate::shard::expiry::{Credit, has_confirmations, has_turn};
+use crate::shard::expiry::{Credit, has_turn};
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
 use crate::shard::replies::ReplyTo;
 use crate::storage::{Position, Scan, ValuePointer};
@@ -98,7 +98,7 @@ impl HistoryPass {
 
     /// How many sweeps beyond the paced ones writes have earned.
     fn earned(&self, core: &Core) -> usize {
-        if has_confirmations(core) { self.credit.available(core.versions_added) } else { 0 }
+        self.credit.available(core.versions_added)
     }
 
     pub(super) fn sweeps_in_flight(&self) -> usize {

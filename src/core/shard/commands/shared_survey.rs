@@ -13,7 +13,6 @@ use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::Level;
 
 use super::Coordinator;
-use crate::shard::expiry::has_confirmations;
 use crate::shard::get::confirm::Reason;
 use crate::shard::in_flight::typed::{Survey, TypedRequest};
 use crate::shard::in_flight::verdict::Verdict;
@@ -38,8 +37,7 @@ struct Sweep {
 impl Coordinator<'_> {
     /// Takes on a sweep that needs a survey. [`Coordinator::confirm_sweeps`] must follow in this step.
     pub(super) fn gather_sweep(&mut self, request: TypedRequest) {
-        if request.terms.read == Level::All && !request.is_serial() && has_confirmations(self.core)
-        {
+        if request.terms.read == Level::All && !request.is_serial() {
             self.state.shared_surveys.gathered.push(request);
         } else {
             self.begin_typed(request, None);

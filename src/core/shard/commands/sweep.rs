@@ -24,7 +24,7 @@ use ringdove_protocol::wire::{Level, Options};
 use super::Coordinator;
 use crate::expiry::background::removal_time;
 use crate::shard::core::Core;
-use crate::shard::expiry::{Credit, has_confirmations, has_turn};
+use crate::shard::expiry::{Credit, has_turn};
 use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest};
 use crate::shard::replies::ReplyTo;
 use crate::storage::{Due, Position, Scan};
@@ -91,8 +91,7 @@ impl Sweeper {
 
     /// How many sweeps beyond the paced ones writes have earned.
     fn earned(&self, core: &Core) -> usize {
-        let added = core.store.collection_deadlines_added();
-        if has_confirmations(core) { self.credit.available(added) } else { 0 }
+        self.credit.available(core.store.collection_deadlines_added())
     }
 
     pub(super) fn sweeps_in_flight(&self) -> usize {

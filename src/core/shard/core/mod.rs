@@ -32,7 +32,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use ringdove_protocol::causality::{Dot, Renewal};
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::{Feature, MemberNumber, Slot, View};
+use ringdove_protocol::ring::{MemberNumber, Slot, View};
 use ringdove_protocol::types::Subkey;
 use ringdove_protocol::wire::ScriptEngine;
 
@@ -254,11 +254,6 @@ impl Core {
 
     pub(super) fn is_up(&self, member: MemberNumber) -> bool {
         self.view.as_ref().is_some_and(|view| view.is_up(member))
-    }
-
-    /// Whether the cluster has switched [`Feature::Copying`] on.
-    pub(super) fn has_copying(&self) -> bool {
-        self.view.as_ref().is_some_and(|view| view.ring.has(Feature::Copying))
     }
 
     /// Whether this node has just woken, or its connections have only begun to come back.

@@ -96,7 +96,7 @@ impl Core {
 
     /// Whether a delta with values of this size is offered instead of being sent.
     pub(in crate::shard) fn offers_delta(&self, bytes: u64) -> bool {
-        bytes > self.config.offer_bytes_min && self.has_copying()
+        bytes > self.config.offer_bytes_min
     }
 
     /// Sends a delta that no request waits for, or offers it if it is large. Returns whether it is.
@@ -141,7 +141,7 @@ impl Core {
     ) {
         // The answers for all classes of slots leave at about the same time.
         let all_slots = slots as u64 * u64::from(self.classes_with(to));
-        if all_slots > self.config.offer_slots_min && self.has_copying() {
+        if all_slots > self.config.offer_slots_min {
             self.offer(to, head, message, OfferContent::Comparison);
         } else {
             self.send(to, head, message);

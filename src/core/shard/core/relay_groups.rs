@@ -1,10 +1,10 @@
 //! The groups of members that get a write through a relay: those of one other zone.
 //!
-//! Invariant: there is no group before the ring has switched to the relay, and none for a zone with
+//! Invariant: there is no group for a zone with
 //! at most one replica of the partition. Not here: which member of a group is the relay
 //! (`flow_control::relays`).
 
-use ringdove_protocol::ring::{Feature, MemberNumber, Partition, View};
+use ringdove_protocol::ring::{MemberNumber, Partition, View};
 
 /// The members of one other zone that are up and get the writes of a partition. There are at least
 /// two.
@@ -19,7 +19,7 @@ pub(in crate::shard) struct RelayGroup {
 impl RelayGroup {
     /// The groups for the writes of a partition that this node coordinates.
     pub(super) fn all_of(view: &View, partition: &Partition) -> Vec<Self> {
-        if !view.ring.has(Feature::Relay) || !partition.row.contains(&view.me) {
+        if !partition.row.contains(&view.me) {
             return Vec::new();
         }
         let mut far = partition.row.clone();

@@ -9,8 +9,8 @@ use ringdove_protocol::ring::{Token, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
     self, Action, Basis, ClusterRequest, Commands, Decline, FailureReason, Header, KeyBounds,
-    KeyQuery, Keyed, Kind, PeerMessage, Put, Question, Request, Requirement, SideEffect,
-    UnmetLevel, Watch, Write, literal,
+    KeyQuery, Keyed, Kind, PeerMessage, Put, Question, Request, SideEffect, UnmetLevel, Watch,
+    Write, literal,
 };
 
 use crate::shard::Shard;
@@ -92,14 +92,14 @@ impl Shard {
 
     /// Appends the frame that sheds a client's request. The request is not decoded and the body of
     /// the refusal is encoded only once, because an overloaded node must spend little on it.
-    pub fn shed_request(&mut self, asked: &Header, protocol: u16, out: &mut Vec<u8>) {
+    pub fn shed_request(&mut self, asked: &Header, out: &mut Vec<u8>) {
         self.core.metrics.overloads += 1;
         self.core.metrics.failures += 1;
         self.core.load_shedder.record_rejection();
         let (request, token, epoch) = (asked.request, asked.token, self.core.epoch());
         let header =
             Header { slot: token.slot(), epoch, request, token, ..Header::new(Kind::Failure) };
-        let body = self.core.rejection.body(&FailureReason::Overloaded, protocol);
+        let body = self.core.rejection.body(&FailureReason::Overloaded);
         wire::seal(header, out, |out| out.extend_from_slice(body))
             .expect("a few words fit into a frame");
     }
@@ -225,13 +225,6 @@ impl Shard {
         }
         if request.wait_ms().is_some() {
             self.admit_wait()?;
-        }
-        // The forwarding node has checked the switch, and may have heard of it before this node.
-        if !spec.keyed().is_some_and(|keyed| keyed.forwarded)
-            && let Some(Requirement { feature: Some(feature), ability, .. }) = request.requirement()
-            && !self.core.view.as_ref().is_some_and(|view| view.ring.has(feature))
-        {
-            return Err(FailureReason::upgrade_incomplete(ability));
         }
         if let Some(keyed) = spec.keyed().filter(|keyed| keyed.options.local) {
             self.check_local(reply_to, token, keyed, spec.effect)?;

@@ -26,8 +26,7 @@ impl Shard {
         let waited_for = self.outgoing.transition_peers(&self.core, &view);
         // A round trip may take longer than the time between two rounds.
         let must_rest = |shard: &Self, peer: MemberNumber| {
-            (shard.core.has_copying() || waited_for.contains(&peer) && !view.is_near(peer))
-                && shard.may_still_answer(peer)
+            shard.may_still_answer(peer)
                 || !waited_for.contains(&peer) && shard.anti_entropy.rests_with(&shard.core, peer)
         };
         let awaited = self.anti_entropy.next_transition_peer(&waited_for);
@@ -72,10 +71,7 @@ impl Shard {
         let is_within = |asked: Option<Duration>, time| {
             asked.is_some_and(|at| self.core.now.elapsed < at + time)
         };
-        // Earlier releases do not always answer.
-        let patience =
-            if self.core.has_copying() { config.ask_timeout } else { config.anti_entropy_interval };
-        is_within(self.anti_entropy.awaited_since(peer), patience)
+        is_within(self.anti_entropy.awaited_since(peer), config.ask_timeout)
             || self.anti_entropy.downloads.has_comparison(peer)
             || is_within(self.outgoing.awaited_since(peer), config.anti_entropy_interval)
     }

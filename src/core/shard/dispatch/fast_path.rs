@@ -36,7 +36,7 @@ use std::time::Duration;
 
 use ringdove_protocol::causality::Resolve;
 use ringdove_protocol::key::is_serial;
-use ringdove_protocol::ring::{Feature, MemberNumber, Token};
+use ringdove_protocol::ring::{MemberNumber, Token};
 use ringdove_protocol::wire::{
     self, BatchRef, FailureCode, Frame, Header, Kind, MessageRef, Options, Payload, PutRef, Relay,
     RelayRef, Relayed, Request, Response,
@@ -311,12 +311,12 @@ impl Shard {
             && self.puts.write_fast(&mut self.core, reply_to, token, options, put)
     }
 
-    /// Whether the ring allows these options, and a local request comes from this node's zone. The
-    /// slow path explains the refusal otherwise.
+    /// Whether a local request comes from this node's zone. The slow path explains the refusal
+    /// otherwise.
     fn accepts_options(&self, reply_to: ReplyTo, options: Options) -> bool {
         self.core.view.as_ref().is_some_and(|view| {
             let is_from_afar = matches!(reply_to, ReplyTo::Member(from, _) if !view.is_near(from));
-            view.ring.has(Feature::RequestOptions) && !(options.local && is_from_afar)
+            !(options.local && is_from_afar)
         })
     }
 

@@ -5,7 +5,7 @@
 //! policy changes (`wire`).
 
 use ringdove_protocol::key::bucket_of;
-use ringdove_protocol::ring::{BucketPolicy, Feature, Policies, Scope};
+use ringdove_protocol::ring::{BucketPolicy, Policies, Scope};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{MessageRef, Options, Request};
 
@@ -23,7 +23,7 @@ impl Shard {
     /// Whether commands go to their preferred replica in a bucket with this policy.
     #[inline]
     fn routes_commands(&self, policy: Option<&BucketPolicy>) -> bool {
-        self.core.view.as_ref().is_some_and(|view| view.ring.has(Feature::Coordinator))
+        self.core.view.is_some()
             && policy.is_none_or(|policy| policy.coordinator.is_preferred())
             && holds(Rule::OneCoordinator)
     }

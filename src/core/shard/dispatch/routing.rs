@@ -321,17 +321,10 @@ impl Shard {
             PeerMessage::Count(count) => {
                 on_count(core, &self.hints, &self.anti_entropy, from, head, count)
             }
-            PeerMessage::Counted(counted) => match self.lists.waiting.take(head.request) {
-                // A member of an earlier release cannot list keys, and was asked for its counts
-                // instead.
-                Some(draft) => {
-                    self.lists.on_peer_lost(core, &self.hints, head.request, draft, from)
-                }
-                None => {
-                    self.gathers.on_epoch(core, head.request, from, head.epoch);
-                    self.gathers.on_counted(core, head.request, from, head.slot.number(), counted)
-                }
-            },
+            PeerMessage::Counted(counted) => {
+                self.gathers.on_epoch(core, head.request, from, head.epoch);
+                self.gathers.on_counted(core, head.request, from, head.slot.number(), counted)
+            }
             PeerMessage::List(list) => on_list(core, &self.hints, from, head, &list),
             PeerMessage::Listed(listed) => {
                 if let Some(draft) = self.lists.waiting.take(head.request) {
@@ -600,7 +593,7 @@ impl Shard {
             self.discard_hint(hint);
         }
         self.deadline_scan.step(&mut self.core);
-        self.removals.step(&mut self.core, &mut self.gets, &mut self.confirmations);
+        self.removals.step(&mut self.core, &mut self.confirmations);
         self.core.tend_index();
         self.run_ready();
         self.send_batched_replies();

@@ -114,7 +114,7 @@ impl Execution<'_> {
     fn note_command(&mut self, command: &Command, result: &CommandResult, begun: Begun) {
         match (command, result) {
             // The commands that a script calls have noted their own events.
-            (Command::Script(_) | Command::Eval { .. }, _) => {}
+            (Command::Eval { .. }, _) => {}
             (Command::Rename { to, .. }, CommandResult::Count(_)) => {
                 let target = self.other_key(to);
                 self.note(&target, KeyEvent::New);

@@ -423,8 +423,7 @@ impl<'a> Execution<'a> {
                 self.put_if_absent(field, value, progress)
             }
             Command::Pop { data_type, count, reverse } => self.pop(data_type, count, reverse),
-            Command::Script(ref script) => self.script(script, None),
-            Command::Eval { ref script, ref keys } => self.script(script, Some(keys)),
+            Command::Eval { ref script, ref keys } => self.script(script, keys),
             // The caller changes the key, and takes the steps of a commit.
             Command::UseKey(_) | Command::Commit(_) => Ok(CommandResult::Count(0)),
             Command::Check { ref condition } => Ok(match self.is_met(condition)? {

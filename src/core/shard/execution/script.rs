@@ -24,7 +24,7 @@ impl Execution<'_> {
     pub(super) fn script(
         &mut self,
         script: &Script,
-        keys: Option<&[Bytes]>,
+        keys: &[Bytes],
     ) -> Result<CommandResult, Stop> {
         let engine = self.core.scripts.clone().ok_or(Stop::Script(ScriptFailure::NoEngine))?;
         if script.source.len() > SCRIPT_BYTES_MAX {
@@ -91,8 +91,7 @@ impl Execution<'_> {
         command: &Command,
     ) -> Result<CommandResult, Stop> {
         assert!(
-            !(script.is_read_only && command.writes()
-                || matches!(command, Command::Script(_) | Command::Eval { .. })),
+            !(script.is_read_only && command.writes() || matches!(command, Command::Eval { .. })),
             "the engine refuses scripts in scripts, and writes in read-only ones"
         );
         match self.run_for(key, command, &mut super::Progress::default())? {

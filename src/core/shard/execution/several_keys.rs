@@ -74,7 +74,7 @@ impl Execution<'_> {
         // These add to other keys, if to any.
         let adds = command.adds()
             && command.other_keys().next().is_none()
-            && !matches!(command, Command::Script(_) | Command::Eval { .. });
+            && !matches!(command, Command::Eval { .. });
         match self.with_unexpired(key, adds, |it| it.run_one(command, progress)) {
             Err(Stop::Error(error)) => Ok(CommandResult::Error(error)),
             other => other,

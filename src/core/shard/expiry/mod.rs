@@ -21,7 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringdove_protocol::causality::{Dot, DotSet};
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::{Feature, Slot, Token};
+use ringdove_protocol::ring::{Slot, Token};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::types::EXPIRY_WRITER;
 use ringdove_protocol::wire::{Basis, BatchTerms, Get, Level, Options, Put, Write};
@@ -46,8 +46,6 @@ pub(super) use deadline_scan::DeadlineScan;
 
 /// The most paced removals in flight, not counting those that clients' reads cause.
 const PACED_REMOVALS_MAX: usize = 128;
-/// The same until the cluster has switched to confirmations, because each removal then is a read.
-const PACED_READS_MAX: usize = 32;
 /// The most removals in flight, with those that writes have earned.
 const REMOVALS_MAX: usize = 8_192;
 /// The most earned removals that one step begins, unless it must keep up with the writes.
@@ -132,17 +130,9 @@ struct Room {
     paced: usize,
 }
 
-/// Whether the cluster has switched to confirmations, and with them to removals that writes earn.
-pub(super) fn has_confirmations(core: &Core) -> bool {
-    core.view.as_ref().is_some_and(|view| view.ring.has(Feature::Confirmations))
-}
-
 impl Removals {
     fn room(&self, core: &Core) -> Room {
         let busy = self.removal_count + self.confirming.values().map(Vec::len).sum::<usize>();
-        if !has_confirmations(core) {
-            return Room { earned: 0, paced: PACED_READS_MAX.saturating_sub(busy) };
-        }
         let added = core.store.value_deadlines_added();
         // All the credit of earlier writes at once would make a long turn.
         let new = self.added_when_behind.map_or(0, |before| added - before) as usize;
@@ -173,12 +163,7 @@ impl Removals {
     }
 
     /// Takes the next step if it is due.
-    pub(super) fn step(
-        &mut self,
-        core: &mut Core,
-        gets: &mut Gets,
-        confirmations: &mut Confirmations,
-    ) {
+    pub(super) fn step(&mut self, core: &mut Core, confirmations: &mut Confirmations) {
         let now = core.now;
         if self.next_deadline(core).is_none_or(|due| due > now.elapsed) {
             return;
@@ -202,9 +187,6 @@ impl Removals {
             return;
         }
         self.backlog_ms = due.first().map_or(0, |(at, ..)| now.wall_ms - at);
-        if !has_confirmations(core) {
-            return due.into_iter().for_each(|expiry| self.remove_by_read(core, gets, expiry));
-        }
         let added = core.store.value_deadlines_added();
         let next = core.store.expiring(self.last).next();
         let is_behind = next.is_some_and(|(at, ..)| at <= now.wall_ms);
@@ -355,8 +337,8 @@ impl Removals {
     }
 }
 
-/// Records the deadlines that only the bytes of a key's values tell, because an earlier release
-/// wrote them to the log without deadlines.
+/// Records the deadlines that only the bytes of a key's values tell, because a log of format 1
+/// has no deadlines beside its values.
 pub(super) fn note_expiries(core: &mut Core, slot: Slot, key: &Key, values: &Values) {
     if !core.can_accept_pages() {
         return;
@@ -386,7 +368,7 @@ mod tests {
     use crate::shard::ShardConfig;
     use crate::storage::{Body, MemoryDisk, Options, Store};
 
-    /// A value's bytes as an earlier release stored them, without a deadline beside them.
+    /// A value's bytes as a log of format 1 has them, without a deadline beside them.
     fn stored(value: &Value) -> Vec<u8> {
         let mut bytes = Vec::new();
         value.encode(&mut bytes);

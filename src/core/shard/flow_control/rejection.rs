@@ -8,26 +8,26 @@ use ringdove_protocol::wire::FailureReason;
 /// A cache of one encoded failure.
 #[derive(Debug, Default)]
 pub(in crate::shard) struct RejectionCache {
-    /// The reason and the protocol for which `body` was encoded.
-    key: Option<(FailureReason, u16)>,
+    /// The reason for which `body` was encoded.
+    reason: Option<FailureReason>,
     body: Vec<u8>,
 }
 
 impl RejectionCache {
-    /// The body of a `Failure` frame with this reason, for a receiver that speaks `protocol`.
+    /// The body of a `Failure` frame with this reason.
     #[inline]
-    pub(in crate::shard) fn body(&mut self, reason: &FailureReason, protocol: u16) -> &[u8] {
-        if !self.key.as_ref().is_some_and(|key| (&key.0, key.1) == (reason, protocol)) {
-            self.encode(reason, protocol);
+    pub(in crate::shard) fn body(&mut self, reason: &FailureReason) -> &[u8] {
+        if self.reason.as_ref() != Some(reason) {
+            self.encode(reason);
         }
         &self.body
     }
 
     #[cold]
-    fn encode(&mut self, reason: &FailureReason, protocol: u16) {
+    fn encode(&mut self, reason: &FailureReason) {
         self.body.clear();
-        reason.put(protocol, &mut self.body);
-        self.key = Some((reason.clone(), protocol));
+        reason.put(&mut self.body);
+        self.reason = Some(reason.clone());
     }
 }
 
@@ -38,17 +38,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_body_follows_the_reason_and_the_protocol() {
+    fn the_body_follows_the_reason() {
         let limit =
             |requests| literal::InFlightLimit { requests, bytes: 0, awaiting_fsync: 0 }.build();
         let busy = || FailureReason::Overloaded;
         let mut cache = RejectionCache::default();
-        for (reason, protocol) in
-            [(busy(), 7), (busy(), 7), (busy(), 6), (limit(1), 6), (limit(2), 6)]
-        {
+        for reason in [busy(), busy(), limit(1), limit(2)] {
             let mut expected = Vec::new();
-            reason.put(protocol, &mut expected);
-            assert_eq!(cache.body(&reason, protocol), expected);
+            reason.put(&mut expected);
+            assert_eq!(cache.body(&reason), expected);
         }
     }
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use ringdove_protocol::causality::open_borrowed;
 use ringdove_protocol::ring::{MemberNumber, Token};
 use ringdove_protocol::wire::{
-    self, FLAG_FORWARDED, Frame, GetRef, Header, Kind, Level, MessageRef, Options,
-    PROTOCOL_TTL_FIELD, PutRef, Request, SideEffect,
+    self, FLAG_FORWARDED, Frame, GetRef, Header, Kind, Level, MessageRef, Options, PutRef, Request,
+    SideEffect,
 };
 
 use super::preference::is_silent;
@@ -71,8 +71,7 @@ fn qualifies(
     let view = core.view.as_ref().expect("admitted only with a ring");
     let is_plain = |put: &PutRef<'_>| {
         put.size() <= FAST_BYTES_MAX
-            && (put.ttl.is_none() || view.ring.protocol >= PROTOCOL_TTL_FIELD)
-            // In the place of a context, an earlier release sends other requests.
+            // The slow path refuses an invalid context.
             && put.context.is_none_or(|it| open_borrowed(core.secret(), put.key, it).is_some())
             && !(options.local && put.strict && !view.ring.counts_by_zone())
     };

@@ -10,7 +10,7 @@
 //!
 //! A node that has yielded declines routed requests, so all peers agree on the next replica whatever they
 //! know. It also *announces* its yield, before the release and then at intervals, so that they need not ask
-//! it first. The announcement is such a decline under a reserved ID, which earlier releases ignore.
+//! it first. The announcement is such a decline under a reserved ID.
 //!
 //! Invariant: every wait is bounded. A stop or a return that fails costs the order of some commands. A
 //! yield that fails changes nothing, and is tried again. Not here: how long a node that stops waits
@@ -19,7 +19,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use ringdove_protocol::ring::{Feature, MemberNumber, Slot, View};
+use ringdove_protocol::ring::{MemberNumber, Slot, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
     Decline, FailureReason, LaneCheck, PeerMessage, Response, WaitMessage,
@@ -98,7 +98,7 @@ impl Handovers {
     pub(in crate::shard) fn begin_stop(&mut self, core: &mut Core) {
         self.release(core);
         self.own = OwnHandover::Stopping;
-        if let Some(view) = core.view.clone().filter(|it| it.ring.has(Feature::Coordinator))
+        if let Some(view) = core.view.clone()
             && holds(Rule::HandOver)
         {
             self.send_notices(core, &view);
@@ -117,10 +117,8 @@ impl Handovers {
     fn next_change(&self, core: &Core) -> Option<Duration> {
         let view = core.view.as_ref()?;
         let is_slow = view.slow.contains(&view.me) && holds(Rule::YieldKeys);
-        // Members of an earlier release would take the notice for a stop, and ignore the release.
-        let must_change = is_slow != core.handover_marks.is_yielding
-            && matches!(self.own, OwnHandover::None)
-            && view.ring.has(Feature::Handover);
+        let must_change =
+            is_slow != core.handover_marks.is_yielding && matches!(self.own, OwnHandover::None);
         must_change.then_some(self.next_attempt)
     }
 
@@ -254,10 +252,6 @@ impl Handovers {
         let is_acknowledged = self.is_acknowledged();
         match &mut self.own {
             OwnHandover::None | OwnHandover::Stopping => {}
-            // Members of an earlier release would take the notice for a stop, and ignore the release.
-            OwnHandover::AwaitsPeers { .. } if !view.ring.has(Feature::Handover) => {
-                self.release(core)
-            }
             OwnHandover::AwaitsPeers { until } => {
                 let limit = *until.get_or_insert(now + PEERS_TIMEOUT * core.config.timeout_factor);
                 if now >= limit || view.ring.members.iter().all(|it| view.is_up(it.number)) {

@@ -69,7 +69,7 @@ pub(in crate::shard) fn on_count(
     if core.holds_class(count.class, count.classes) {
         let counted = local_counts(core, hints, anti_entropy, &view, &count);
         let parts = anti_entropy.progress(core, &view, &count);
-        if !parts.is_empty() && core.has_copying() {
+        if !parts.is_empty() {
             core.send(from, head, CopyMessage::Progress(parts));
         }
         core.send(from, head, PeerMessage::Counted(counted));

@@ -105,7 +105,7 @@ impl GetRequest {
             // Deleting only some of the values needs the contexts that they were written with,
             // which are stored with their bytes.
             true => !hides_all,
-            // A log of the first release has no TTLs in its index, so only the value itself can
+            // A log of format 1 has no TTLs in its index, so only the value itself can
             // tell whether it expires.
             false => !joined.renewals.renews(*dot) && self.original_deadline(core, *dot).is_none(),
         };

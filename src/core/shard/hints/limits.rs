@@ -79,7 +79,6 @@ impl Priority {
     /// The priority of the hints in a batch.
     ///
     /// A fallback reports no values, so a batch of hints has no other use for its `overwrites` flag.
-    /// Releases up to 0.1.3 ignore it there, whereas they would reject a new flag.
     pub(super) fn of(batch: &WriteBatch) -> Self {
         if batch.overwrites { Priority::Needed } else { Priority::Optional }
     }

@@ -10,7 +10,7 @@ use std::ops::{ControlFlow, RangeInclusive};
 use ringdove_protocol::causality::{Dot, DotSet, Entry, Renewal};
 use ringdove_protocol::key::{Key, is_serial};
 use ringdove_protocol::ring::{
-    CLOCK_SKEW_MAX_MS, Epoch, Feature, MemberNumber, SLOTS, Scope, Slot, Token, View,
+    CLOCK_SKEW_MAX_MS, Epoch, MemberNumber, SLOTS, Scope, Slot, Token, View,
 };
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::types::{DataType, Section, Subkey};
@@ -397,7 +397,7 @@ impl<'a> Answer<'a> {
         let expired =
             key.expired(judging_time(self.core, self.list, key.token.slot(), is_serial(&bytes)));
         self.budget.bytes = self.budget.bytes.saturating_sub(OVERHEAD * expired.len());
-        if self.view.ring.has(Feature::Renewals) && holds(Rule::ListHidden) {
+        if holds(Rule::ListHidden) {
             // Another replica may have a renewal that this one missed, so the requester decides.
             self.current().expired.extend(expired);
         } else if !expired.is_empty() {

@@ -9,7 +9,7 @@ use rand::RngExt;
 use ringdove_protocol::causality::{Actor, Delta, Dot, DotSet, Value};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::steps::{Report, Stage};
-use ringdove_protocol::ring::{Epoch, Feature, Scope, Slot, Token};
+use ringdove_protocol::ring::{Epoch, Scope, Slot, Token};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::types::Subkey;
 use ringdove_protocol::wire::{Mark, WriteBatch};
@@ -96,7 +96,7 @@ impl Core {
 
     /// Asks for a new epoch if one is needed, or notes that the current ring has given it.
     pub(in crate::shard) fn ask_for_new_epoch(&mut self) {
-        let Some(view) = self.view.clone().filter(|it| it.ring.has(Feature::Serial)) else {
+        let Some(view) = self.view.clone() else {
             return;
         };
         let nonce = match self.recovery.new_epoch {

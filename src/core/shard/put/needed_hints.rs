@@ -7,7 +7,7 @@
 //! Not here: the fallback's decision (`hints::limits`).
 
 use ringdove_protocol::causality::DotSet;
-use ringdove_protocol::ring::{Feature, MemberNumber};
+use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{Payload, WriteBatch};
 
 use super::{AckState, PutRequest, Puts};
@@ -59,9 +59,7 @@ fn may_count(core: &Core, put: &PutRequest, fallback: MemberNumber) -> bool {
     put.acks.is_sloppy()
         && put.is_in_scope(core, fallback)
         && core.view.as_ref().is_some_and(|view| {
-            view.ring.has(Feature::Types)
-                && view.is_up(fallback)
-                && !view.ring.replica_set(put.slot()).contains(&fallback)
+            view.is_up(fallback) && !view.ring.replica_set(put.slot()).contains(&fallback)
         })
 }
 

@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use ringdove_protocol::ring::{MemberNumber, Token};
-use ringdove_protocol::wire::{FailureReason, Header, Kind, PROTOCOL_MAX};
+use ringdove_protocol::wire::{FailureReason, Header, Kind};
 
 use super::{Head, ReplyTo};
 use crate::shard::core::Core;
@@ -50,14 +50,7 @@ impl Core {
     ) {
         self.metrics.failures += 1;
         let (to, header) = self.reply_header(reply_to, token, Kind::Failure);
-        let protocol = match to {
-            // The driver copies the frame to the lane as it is, so every member must be able to
-            // read it.
-            To::Member(_) => self.view.as_ref().map_or(0, |view| view.ring.protocol),
-            // The driver knows the client's protocol, and strips the reason if it must.
-            To::Client(_) => PROTOCOL_MAX,
-        };
-        let body = self.rejection.body(reason, protocol);
+        let body = self.rejection.body(reason);
         let frame = self.send_buffer.write(header, |out| {
             out.extend_from_slice(body);
             Some(())

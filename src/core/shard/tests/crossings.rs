@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::{Epoch, Feature, PROTOCOL_UNSWITCHED, Token};
+use ringdove_protocol::ring::{Epoch, Token};
 use ringdove_protocol::wire::{Basis, Frame, Get, Level, Options, Put, Request, RequestOutcome};
 
 use super::cluster::{Cluster, Plan, ZoneLink};
@@ -32,13 +32,9 @@ fn key(number: u64) -> Key {
 impl Sites {
     /// n1 to n3 are in one zone, and n4 to n6 in the other.
     fn new() -> Self {
-        Sites::with_protocol(Feature::NEWEST_PROTOCOL)
-    }
-
-    fn with_protocol(protocol: u16) -> Self {
         let zones = ["a", "a", "a", "b", "b", "b"].map(str::to_owned).to_vec();
         let replica_set = vec![1, 2, 3, 4, 5, 6];
-        let mut plan = Plan { nodes: 6, replica_set, zones, protocol, ..Plan::default() };
+        let mut plan = Plan { nodes: 6, replica_set, zones, ..Plan::default() };
         plan.config.anti_entropy_interval = Duration::from_secs(1);
         let link = ZoneLink::new(1_200_000);
         Sites { cluster: Cluster::new(plan), link, requests: 0, written: 0 }
@@ -99,14 +95,6 @@ const WRITES: [(Level, Options); 3] =
 fn assert_once(sites: Sites) {
     let crossings = sites.crossings();
     assert!((1.0..1.1).contains(&crossings), "a value crosses {crossings:.2} times");
-}
-
-#[test]
-fn before_the_ring_switch_a_value_crosses_once_for_each_replica() {
-    let mut sites = Sites::with_protocol(PROTOCOL_UNSWITCHED);
-    (0..KEYS).for_each(|number| sites.put(1, key(number), LARGE, (Level::Quorum, Options::NONE)));
-    let crossings = sites.crossings();
-    assert!((3.0..3.1).contains(&crossings), "a value crosses {crossings:.2} times");
 }
 
 #[test]

@@ -40,7 +40,7 @@ impl Join {
         let newcomer = founders + 1;
         let cluster = Cluster::new(Plan { nodes: newcomer, ..Plan::default() });
         let mut join = Join { cluster, newcomer, progress: Progress::default(), rings: 0 };
-        join.decide(Ring { copy_rate, ..ring_of((1..=founders).map(member)).with_all_features() });
+        join.decide(Ring { copy_rate, ..ring_of((1..=founders).map(member)) });
         (1..=keys).for_each(|number| join.write(number));
         join.rings = 0;
         let Member { id, name, addr, zone, weight, .. } = member(newcomer);

@@ -162,19 +162,6 @@ fn a_walk_over_many_keys_is_cut_into_steps() {
 }
 
 #[test]
-fn a_member_of_an_earlier_release_is_as_good_as_silent() {
-    let mut cluster = Cluster::new(Plan::default());
-    write(&mut cluster, 1, 1, "k", Some("v"));
-    for (old, missing) in [(3, &[][..]), (2, &["n2", "n3"][..])] {
-        cluster.old.insert(old);
-        for wanted in ["", "default/"] {
-            let page = page(&mut cluster, (1, 1), wanted, "", 10);
-            assert!(page.keys.len() == 1 && page.missing == missing, "{page:?}");
-        }
-    }
-}
-
-#[test]
 fn an_invalid_cursor_is_refused() {
     let mut cluster = Cluster::new(Plan::default());
     let question =

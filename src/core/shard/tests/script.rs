@@ -1,6 +1,6 @@
 //! The commands of the golden scripts. A command in parentheses runs without showing its output.
 //!
-//! The cluster runs the newest protocol, so `renew` and a `do` that writes go to the preferred replica
+//! `renew` and a `do` that writes go to the preferred replica
 //! of their key, except at level one. A script chooses that replica by its key. Of n1, n2 and n3,
 //! `e` and `q` prefer n1 and then n2, `x` prefers n1 and then n3, `k` prefers n2, and `j` prefers n3.
 //! Only a script that needs several coordinators for a key, or another one, has `coordinator=any`.
@@ -10,7 +10,6 @@
 //!         [siblings=N] [page=BYTES] [frame=BYTES] [hints=BYTES] [log=N]
 //!         [zones=a,a,b,…] [step=N] [transaction=N]
 //!         [coordinator=any]        every bucket has this policy: the replica that is asked coordinates
-//!         [protocol=N]             the ring has switched only to this older protocol
 //!         [history=MS]             the bucket keeps history
 //! put n1 k v [level=L] [strict] [seen=NAME | overwrite] [op=N] [again] [ttl=MS] [as=NAME]
 //!         [routed]                 as a Redis client sends it
@@ -42,7 +41,6 @@
 //!
 //! hold-fsync n1 · fsync n1         holds the node's fsyncs back; lets them complete
 //! fail-fsync n1 · poison n1        fails the next fsync; fails all that wait
-//! key-file n1                      gives the first segment a key file of an earlier release
 //! full n1                          restarts without memory for any key
 //! corrupt n1 k                     flips a bit of k's first value
 //! save n1 [copy=NAME]              makes a backup of the disks
@@ -177,9 +175,6 @@ impl ScriptRunner {
         }
         if let Some(zones) = args.named.get("zones") {
             plan.zones = zones.split(',').map(str::to_owned).collect();
-        }
-        if let Some(protocol) = args.named.get("protocol") {
-            plan.protocol = protocol.parse()?;
         }
         if let Some(coordinator) = args.named.get("coordinator") {
             plan.coordinator = coordinator.parse()?;
@@ -529,7 +524,6 @@ impl ScriptRunner {
                     _ => cluster.restore(args.node(0)?, copy, args.has("noticed")),
                 }
             }
-            "key-file" => cluster.add_key_file(args.node(0)?),
             "full" => {
                 cluster.full.insert(args.node(0)?);
                 cluster.crash(args.node(0)?);

@@ -40,11 +40,6 @@ pub struct DetailedCheckReport {
 }
 
 /// Checks a directory that should have the meta files named in `notes` and `shards` logs.
-pub fn check(dir: &Path, notes: &[&str], shards: u16) -> Result<CheckReport, BackupError> {
-    examine(dir, notes, shards).map(|examined| examined.checked)
-}
-
-/// Like [`check`], but also reports whether a log was still catching up.
 pub fn examine(
     dir: &Path,
     notes: &[&str],

@@ -21,20 +21,12 @@ use crate::storage::files::private;
 /// How much of a file is in memory at a time.
 const PART_BYTES: u64 = 1 << 20;
 
-/// Copies the files of a backup into `data`, which must be missing or empty. `last` has the name of
-/// the node's meta file and its new document. Returns the number of bytes written.
+/// Copies the files of a backup into `data`, which must be missing or empty. Returns the number of
+/// bytes written.
+///
+/// `notes` are meta files to replace, each given by its name and its new document. They are written in
+/// this order, so the node's meta file must come last.
 pub fn restore(
-    backup: &Path,
-    manifest: &Manifest,
-    data: &Path,
-    last: (&str, &[u8]),
-) -> Result<u64, BackupError> {
-    restore_with(backup, manifest, data, &[last])
-}
-
-/// Like [`restore`], but replaces several meta files, each given by its name and its new document.
-/// They are written in this order, so the node's meta file must come last.
-pub fn restore_with(
     backup: &Path,
     manifest: &Manifest,
     data: &Path,

@@ -158,12 +158,8 @@ impl BackupWriter {
         Ok(())
     }
 
-    /// Adds the next shard's log, which is in the directory `from`.
-    pub fn log(&mut self, from: &Path) -> Result<(), BackupError> {
-        self.log_synced_to(from, Batch(0))
-    }
-
-    /// Like [`BackupWriter::log`], but the log is damaged if it ends before the batch `synced`.
+    /// Adds the next shard's log, which is in the directory `from`. It is damaged if it ends before
+    /// the batch `synced`.
     pub fn log_synced_to(&mut self, from: &Path, synced: Batch) -> Result<(), BackupError> {
         let shard = format!("shard-{}", self.manifest.logs.len());
         let to = self.unfinished.join(&shard);

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::index_files::IndexFiles;
-use super::names::{FileName, key_number, run_number};
+use super::names::{FileName, run_number};
 use super::page_cache::{ReadJob, ReadTicket};
 
 /// The result of a read: the bytes, or a ticket for them.
@@ -137,15 +137,14 @@ pub fn free_bytes(dir: &Path) -> Option<u64> {
     (disk.f_blocks > 0).then(|| disk.f_bavail * disk.f_frsize)
 }
 
-/// The total size of the runs and key files in a data directory. It is read from the file system because the
+/// The total size of the index's runs in a data directory. It is read from the file system because the
 /// logs do not track it, which keeps that cost off the write path.
-pub fn key_file_bytes(data: &Path) -> u64 {
+pub fn index_file_bytes(data: &Path) -> u64 {
     let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
-    let number = |name: &str| key_number(name).or(run_number(name));
-    let is_keys = |file: &DirEntry| file.file_name().to_str().and_then(number).is_some();
+    let is_run = |file: &DirEntry| file.file_name().to_str().and_then(run_number).is_some();
     let is_log = |dir: &DirEntry| dir.file_name().to_string_lossy().starts_with("shard-");
     let files = entries(data).filter(is_log).flat_map(|log| entries(&log.path()));
-    files.filter(is_keys).filter_map(|file| file.metadata().ok()).map(|found| found.len()).sum()
+    files.filter(is_run).filter_map(|file| file.metadata().ok()).map(|found| found.len()).sum()
 }
 
 /// Whether a call failed only because disk space or file descriptors ran out. Such a call can be

@@ -15,16 +15,11 @@ pub(in crate::storage) fn segment_number(name: &str) -> Option<u32> {
     (number > 0 && file_name(number) == name).then_some(number)
 }
 
-/// The name of a segment's key file. Directories before format 5 have them: they repeat a segment's
-/// records without the values. They are no longer written or read, only removed with their segments.
-pub(in crate::storage) fn key_file(segment: u32) -> FileName {
-    format!("{segment:08}.keys")
-}
-
-/// The segment number in a file's name, if it is a key file.
+/// The segment number in a file's name, if it is a key file. Formats 2 to 4 have one beside each full
+/// segment. It repeats the segment's records without their values, so it is never read.
 pub(in crate::storage) fn key_number(name: &str) -> Option<u32> {
     let number = name.strip_suffix(".keys")?.parse().ok()?;
-    (key_file(number) == name).then_some(number)
+    (format!("{number:08}.keys") == name).then_some(number)
 }
 
 /// The name of the index's manifest.

@@ -4,12 +4,11 @@
 //! listings and cuts merge the chunks. Not here: what a name row is (`names`).
 
 use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::collections::binary_heap::PeekMut;
-use std::collections::{BTreeSet, BinaryHeap};
 use std::sync::Arc;
 
 use ringdove_protocol::key;
-use ringdove_protocol::ring::Slot;
 
 /// A chunk is full with this many changes or bytes. Sorting it holds up the shard for about 2 ms.
 const CHUNK_CHANGES: usize = 16_384;
@@ -94,8 +93,6 @@ pub(super) struct NameChanges {
     /// The full chunks from old to new, each with the number of the cut that saves it.
     sealed: Vec<(u64, Arc<Chunk>)>,
     open: Chunk,
-    /// The slots with keys from before the index had files, whose names have yet to be added.
-    pub(super) unnamed: BTreeSet<Slot>,
 }
 
 impl NameChanges {

@@ -10,9 +10,6 @@
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-use ringdove_protocol::ring::Slot;
-use ringdove_protocol::rules::{Rule, holds};
-
 use super::slots::Index;
 use super::stored::{Span, Stored};
 use crate::storage::runs::NAME_FRONT;
@@ -62,41 +59,6 @@ impl Index {
     pub(super) fn note_name(&mut self, key: &[u8], exists: bool) {
         if self.has_names() {
             self.unsaved.bytes += self.names.push(key, exists, self.unsaved.next);
-        }
-    }
-
-    /// Notes the names of all keys of a slot. Returns their number.
-    fn note_names_of(&mut self, slot: Slot) -> usize {
-        if !self.has_names() {
-            return 0;
-        }
-        let plain = self.held(slot, None, false).map(|(_, key, _)| key.to_key());
-        let typed = self.summaries(slot, slot.first_token()).map(|((_, key), _)| key);
-        let keys = Vec::from_iter(plain.chain(typed));
-        keys.iter().for_each(|key| self.note_name(key.as_bytes(), true));
-        keys.len()
-    }
-
-    /// Begins to add the names of the keys that the index had before it got files.
-    pub(in crate::storage) fn begin_naming(&mut self) {
-        if holds(Rule::OldKeysNamed) {
-            self.names.unnamed.clone_from(&self.touched);
-        }
-    }
-
-    /// Whether some of those names are missing. No cut may begin until they are there.
-    #[inline]
-    pub(in crate::storage) fn lacks_names(&self) -> bool {
-        !self.names.unnamed.is_empty()
-    }
-
-    /// Adds about this many of those names.
-    pub(in crate::storage) fn continue_naming(&mut self, keys: usize) {
-        let mut left = keys;
-        while left > 0
-            && let Some(slot) = self.names.unnamed.pop_first()
-        {
-            left = left.saturating_sub(1 + self.note_names_of(slot));
         }
     }
 

@@ -9,7 +9,7 @@ const DEADLINES_DIVISOR: u64 = 8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct IndexOptions {
     /// Whether the index has files. Otherwise all entries stay in memory, and existing files are
-    /// ignored. See also [`Store::move_index_to_disk`](crate::storage::Store::move_index_to_disk).
+    /// ignored.
     pub is_on_disk: bool,
     /// Whether the files have the names of the keys in byte order. Only a tool's files lack them.
     pub has_names: bool,

@@ -358,20 +358,6 @@ fn the_names_outlast_a_reset_of_the_first_slot() {
 }
 
 #[test]
-fn keys_from_before_the_files_get_their_names() {
-    let mut it = Indexed::new(IndexOptions { is_on_disk: false, ..INDEX });
-    it.write(0..20_000, true);
-    assert!(!it.store.sort_names());
-    it.store.move_index_to_disk().expect("the directory can be read");
-    it.store.tend_index(Counters::default);
-    // Some of these changes come before their slots are named, and some after.
-    (0..2_000).for_each(|number| it.stage(key(number), number % 2 == 0));
-    it.tend();
-    it.check();
-    it.reopened(|_| ()).check();
-}
-
-#[test]
 fn the_newest_change_of_a_name_counts_across_many_chunks() {
     let mut it = Indexed::new(IndexOptions { memory: u64::MAX, ..INDEX });
     it.write(0..20_000, true);
@@ -389,7 +375,6 @@ fn every_rule_is_needed_by_its_test() {
     }
     let tests = by_name!(
         the_names_outlast_a_reset_of_the_first_slot,
-        keys_from_before_the_files_get_their_names,
         the_index_of_another_time_or_another_log_is_not_believed,
         a_power_failure_during_a_cut_leaves_a_manifest_that_fits_the_log,
         a_removed_key_stays_removed_when_only_the_newer_runs_are_merged,

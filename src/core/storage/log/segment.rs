@@ -10,12 +10,12 @@
 //! ended, or at the start of a later segment. Not here: the contents of a batch (`batch`,
 //! `record`), and recovery (`recover`).
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 
 use super::removed::RemovedSegments;
 use super::span::SegmentSpan;
-use crate::storage::files::names::{file_name, key_file, key_number, segment_number};
+use crate::storage::files::names::{file_name, key_number, segment_number};
 use crate::storage::{Batch, Disk, FileName, LogEnd, StoreError, SyncHandle, VictimSegments};
 
 /// The length of the first two segments, so that a log with little data takes little space, and of
@@ -43,9 +43,6 @@ pub(in crate::storage) struct SegmentFile {
     pub(in crate::storage) number: u32,
     pub(in crate::storage) name: FileName,
     pub(in crate::storage) len: u32,
-    /// Whether an earlier release has written a key file for the segment. Nothing may be appended to
-    /// it then, because after a downgrade recovery would read only that file.
-    pub(in crate::storage) keyed: bool,
     /// The segment's last batch, or `None` while it is empty.
     end: Option<LogEnd>,
     /// Whether compaction must keep the segment as long as an older one exists.
@@ -53,8 +50,8 @@ pub(in crate::storage) struct SegmentFile {
 }
 
 impl SegmentFile {
-    fn new(number: u32, len: u32, keyed: bool) -> Self {
-        SegmentFile { number, name: file_name(number), len, keyed, end: None, is_pinned: false }
+    fn new(number: u32, len: u32) -> Self {
+        SegmentFile { number, name: file_name(number), len, end: None, is_pinned: false }
     }
 
     /// The segment's last batch, or `None` while it is empty.
@@ -80,21 +77,20 @@ pub(in crate::storage) struct Segments {
 }
 
 impl Segments {
-    /// Lists the segments in a directory. Also returns the names of files that the checkpoint lists
-    /// as removed but that still exist.
+    /// Lists the segments in a directory. Also returns the names of the files that are obsolete: key
+    /// files, and segments that the checkpoint lists as removed.
     pub(in crate::storage) fn list(
         disk: &mut dyn Disk,
         removed: RemovedSegments,
     ) -> Result<(Self, Vec<FileName>), StoreError> {
         let names = disk.list()?;
-        let keyed: BTreeSet<u32> = names.iter().filter_map(|name| key_number(name)).collect();
         let mut numbers: Vec<u32> = names.iter().filter_map(|name| segment_number(name)).collect();
         numbers.sort_unstable();
         // A crash after saving a checkpoint can leave the segments that it replaces.
         let (left, numbers): (Vec<u32>, Vec<u32>) =
             numbers.into_iter().partition(|number| removed.contains(*number));
-        let left_keys = keyed.iter().copied().filter(|number| removed.contains(*number));
-        let left = left.into_iter().map(file_name).chain(left_keys.map(key_file)).collect();
+        let key_files = names.iter().filter(|name| key_number(name).is_some());
+        let left = left.into_iter().map(file_name).chain(key_files.cloned()).collect();
         let mut files = Vec::with_capacity(numbers.len());
         for expected in removed.remaining(numbers.last().copied()) {
             let found = numbers.get(files.len());
@@ -111,7 +107,7 @@ impl Segments {
                 offset: 0,
                 what: "a segment of more than 4 GiB".to_owned(),
             })?;
-            files.push(SegmentFile::new(expected, len, keyed.contains(&expected)));
+            files.push(SegmentFile::new(expected, len));
         }
         let bytes = files.iter().map(|file| u64::from(file.len)).sum();
         let (next_len, dirty) = (None, VecDeque::new());
@@ -222,7 +218,7 @@ impl Segments {
     /// Adds the next segment, whose file has been created.
     pub(in crate::storage) fn on_created(&mut self) {
         let len = self.next_len.take().expect("a segment's length is settled before it is made");
-        self.files.push(SegmentFile::new(self.last() + 1, len, false));
+        self.files.push(SegmentFile::new(self.last() + 1, len));
         self.bytes += u64::from(len);
     }
 

@@ -22,8 +22,6 @@
 
 use std::sync::Arc;
 
-use ringdove_protocol::rules::{Rule, holds};
-
 use super::index_files::{Log, resume, without_runs};
 use super::minted::MintedCounters;
 use super::reader::{End, LogReader};
@@ -87,13 +85,7 @@ pub(in crate::storage) fn recover(
     }
     reading.ends.iter().for_each(|(segment, end)| segments.set_end(*segment, *end));
     let torn_bytes = reading.torn.iter().map(|torn| torn.bytes.len() as u64).sum();
-    // After a downgrade, recovery would read only the key file and miss anything appended to its
-    // segment, so continue in a new segment.
-    let is_full = |segment| segments.get(segment).is_some_and(|file| file.keyed);
-    let (segment, offset) = match &reading.end {
-        End { segment, .. } if is_full(*segment) && holds(Rule::KeyedIsFull) => (segment + 1, 0),
-        End { segment, offset, .. } => (*segment, *offset),
-    };
+    let End { segment, offset, .. } = reading.end;
     let Replay { mut index, minted, .. } = reading.replay;
     if let Some(stored) = &mut index.stored {
         if let Some(error) = stored.failure.take() {

@@ -75,10 +75,7 @@ fn dump_note(name: &str, bytes: &[u8], out: &mut impl Write) -> io::Result<()> {
     }
     if names::key_number(name).is_some() {
         let bytes = bytes.len();
-        return writeln!(
-            out,
-            "{name}: a key file of {bytes} bytes, which only releases before 0.1.2 read"
-        );
+        return writeln!(out, "{name}: a key file of {bytes} bytes, which the next start removes");
     }
     let records = if let Some(start) = Checkpoint::read(name, document) {
         let Checkpoint { removed, made_after, counters, .. } = &start;

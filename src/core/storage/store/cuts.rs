@@ -20,8 +20,6 @@ use super::compact::Compaction;
 use super::index_jobs::{Flush, IndexJob, IndexJobResult, Surroundings, Work};
 use super::read_ahead::Scan;
 use crate::storage::index::manifest::LogPlace;
-use crate::storage::recovery::index_files::without_runs;
-use crate::storage::recovery::rebuild::rebuild;
 use crate::storage::runs::merge::{first_to_merge, has_waste, merged_bytes};
 use crate::storage::{Counters, IndexStats, StoreError, VictimSegments, lacks_room};
 
@@ -88,18 +86,6 @@ impl Store {
     #[inline]
     pub fn has_index_on_disk(&self) -> bool {
         self.index.stored.is_some()
-    }
-
-    /// Lets an index that was opened in memory have files from now on. Blocks for a moment.
-    pub fn move_index_to_disk(&mut self) -> Result<(), StoreError> {
-        if let Some(files) = self.disk.index_files().filter(|_| !self.has_index_on_disk()) {
-            let mut stored = without_runs(files, self.index.options)?;
-            stored.remove_obsolete();
-            stored.rebuild = Some(rebuild);
-            self.index.stored = Some(stored);
-            self.index.begin_naming();
-        }
-        Ok(())
     }
 
     /// Changes the size of the cache.
@@ -208,7 +194,6 @@ impl Store {
     /// log by the last batch, so that must be in the segment from which it would replay.
     fn can_begin_cut(&self) -> bool {
         matches!(self.cuts.stage, Stage::Idle)
-            && !self.index.lacks_names()
             && !self.index.is_dropping()
             && !self.unwritten()
             && !self.needs_tail_repair()
@@ -221,7 +206,6 @@ impl Store {
     pub fn must_tend_index(&self) -> bool {
         self.has_index_on_disk()
             && (matches!(self.cuts.stage, Stage::Copying(_))
-                || self.index.lacks_names()
                 || self.index.is_dropping() && !self.awaits_reads(Scan::Drops)
                 || self.index.must_evict()
                 || self.index.has_outdated_removals()
@@ -231,7 +215,6 @@ impl Store {
     /// Takes a short step of a cut, and evicts entries. Call it after each [`Store::flush`], and
     /// while [`Store::must_tend_index`]. `counters` is as for [`Store::compact`].
     pub fn tend_index(&mut self, counters: impl FnOnce() -> Counters) {
-        self.index.continue_naming(COPIED_PER_STEP);
         if self.can_begin_cut() && self.is_cut_due() {
             // That visits every slot, which is enough for one step.
             return self.begin_cut(counters());
@@ -376,7 +359,6 @@ impl Store {
     /// Takes a last cut, so that the next start has little to replay. No job may be in flight, and
     /// all that is staged must be durable. Blocks.
     pub fn save_index(&mut self, counters: impl FnOnce() -> Counters) -> Result<(), StoreError> {
-        self.index.continue_naming(usize::MAX);
         self.finish_cut()?;
         while self.index.is_dropping() {
             self.index.continue_drops(usize::MAX);

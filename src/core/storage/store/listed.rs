@@ -14,9 +14,6 @@ use crate::storage::index::names::NameState;
 use crate::storage::index::walk::HeldKey;
 use crate::storage::{Store, ValuePointer};
 
-/// How many names of keys from before the index had files a listing adds.
-const NAMED_PER_LIST: usize = 32_768;
-
 /// A key in the index.
 pub struct IndexedKey<'a> {
     /// The key's token.
@@ -83,11 +80,10 @@ impl Store {
     }
 
     /// Prepares for [`Store::names_from`], and must be called again after each change. Returns
-    /// whether the names are complete. They are soon after the index has got files.
+    /// whether the index keeps names.
     pub fn sort_names(&mut self) -> bool {
-        self.index.continue_naming(NAMED_PER_LIST);
         self.index.sort_names();
-        self.index.has_names() && !self.index.lacks_names()
+        self.index.has_names()
     }
 
     /// The names of keys in byte order from one on, each with whether its key has any entry. A name

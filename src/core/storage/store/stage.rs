@@ -72,7 +72,7 @@ impl Store {
         entry.values().iter().filter_map(at).collect()
     }
 
-    /// Registers an expiry that was found in a value's own bytes. Records of the first release have
+    /// Registers an expiry that was found in a value's own bytes. Records of format 1 have
     /// no expiry field; the key's next record will have it.
     pub fn note_expiry(&mut self, key: &Key, dot: Dot, at: u64) {
         let token = Token::of(key);

@@ -152,7 +152,7 @@ export async function read(key, level = '') {
     const unseen = page.values.filter(({ dot }) => !known.has(dot));
     whole.values.push(...unseen);
     whole.omitted = Math.max(all - whole.values.length, 0);
-    // A node of an earlier release shows the same values again.
+    // A concurrent write may have replaced the values that were left out.
     if (!unseen.length) break;
     whole.further.push(page.context);
   }

@@ -16,11 +16,9 @@ const STALLS = ['slow-disk', 'hung-disk', 'failing-disk', 'stalled-shard', 'stal
  * The progress of rebalancing, if there is any.
  * @type {(status: api.Status) => HTMLElement | undefined}
  */
-export function rebalancing({ progress, moves }) {
+export function rebalancing({ progress }) {
   /** @type {(text: string, bar: Record<string, number>) => HTMLElement} */
   const card = (text, bar) => html('label', { class: 'card row' }, text, html('progress', bar));
-  // `ringdove console` may be connected to a node up to release 0.1.3, which sends only the moves.
-  if (!progress) return moves.length > 0 ? card(`Rebalancing: ${moves.join('; ')}.`, {}) : undefined;
   if (!progress.rebalancing) return undefined;
   const { text, bytes_percent: percent, replicas_done: done, replicas_total: total } = progress.rebalancing;
   return card(text, percent === null ? { value: done, max: total } : { value: percent, max: 100 });
@@ -119,7 +117,7 @@ export async function showCluster(view) {
         rebalancing(status)),
       plots(),
       html('div', { class: 'beside' }, drawRing(ring, members), memberTable(members, nodes, findings)),
-      html('p', { class: 'quiet' }, silent.length > 0 && `The plots leave out ${silent.map(({ name }) => name).join(', ')}. A member sends no figures if it answers late, has no HTTP front, or runs an earlier release.`),
+      html('p', { class: 'quiet' }, silent.length > 0 && `The plots leave out ${silent.map(({ name }) => name).join(', ')}. A member sends no figures if it answers late, or has no HTTP front.`),
       html('h2', {}, 'Problems'),
       findings.every(({ grade }) => grade === 'fine') && html('p', { class: 'card' }, 'Nothing needs attention.'),
       ...findings.map(({ grade, what, next }) => html('div', { class: TONES[grade] ? `notice ${TONES[grade]}` : 'notice quiet' }, ...sentence(cautious(what)),

@@ -17,7 +17,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ring::{Change, Epoch, Feature, Member, MemberNumber, Partition, Ring};
+use crate::ring::{Change, Epoch, Member, MemberNumber, Partition, Ring};
 
 use super::change::finish_zone_changes;
 use super::{Progress, Stage, same_members, successor, undo};
@@ -356,18 +356,17 @@ impl<F: Fn(MemberNumber) -> bool> StepContext<'_, F> {
         // needed.
         let group = self.ring.group_of(incoming);
         let is_spare = self.ring.count_in(&partition.row, group) > self.ring.wanted_in(group);
-        let may_shrink = self.ring.has(Feature::Copies);
         let parties = partition.parties();
         let in_the_way = || {
             self.progress.misses(incoming)
-                && (may_shrink && is_spare || parties.iter().any(|it| self.leaving.contains(it)))
+                && (is_spare || parties.iter().any(|it| self.leaving.contains(it)))
         };
         let gone = !(self.is_up)(incoming) && (self.leaving.contains(&incoming) || in_the_way());
         if !gone {
             return self.turn_back_if_read_only(partition, incoming);
         }
         let smaller = Some(self.without(partition, incoming))
-            .filter(|next| may_shrink && is_spare && !next.row.is_empty() && self.can_finish(next));
+            .filter(|next| is_spare && !next.row.is_empty() && self.can_finish(next));
         let next = smaller.or_else(|| {
             let fits = |other: &MemberNumber| self.can_switch(partition, *other, Some(incoming));
             let planned = self.newcomers(partition).filter(fits);

@@ -4,7 +4,7 @@
 //! back. `planner` chooses the replica sets.
 
 use crate::ring::planner::plan;
-use crate::ring::{Feature, MemberNumber, Partition, Ring};
+use crate::ring::{MemberNumber, Partition, Ring};
 use crate::rules::{Rule, holds};
 
 use super::{origins, same_members, successor, undo};
@@ -105,9 +105,6 @@ pub(super) fn spare_passed_over(
 
 /// Records the members that await replicas, and are down for the plan that is being made.
 fn note_planned_around(next: &mut Ring, is_up: impl Fn(MemberNumber) -> bool) {
-    if !next.has(Feature::Replacements) {
-        return;
-    }
     let is_owed = |number: MemberNumber| {
         next.placement.planned_around.contains(&number)
             || next.partitions.iter().any(|partition| partition.awaits(number))

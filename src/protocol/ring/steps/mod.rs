@@ -31,7 +31,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Cover, Epoch, Feature, MemberNumber, Partition, Ring, Slot};
+use super::{Cover, Epoch, MemberNumber, Partition, Ring, Slot};
 
 #[cfg(feature = "node")]
 pub use advance::{Limits, advance};
@@ -47,8 +47,6 @@ pub use refusal::Refused;
 #[cfg(feature = "node")]
 pub use restores::record_restores;
 pub use setting::SettingChange;
-
-#[cfg(feature = "node")]
 
 /// A member's progress with its own replica change, or another's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -69,7 +67,7 @@ pub enum Stage {
     /// no particular partition or step.
     Restored(u64),
     /// The member has done the step of a [`Preparation`](super::Preparation) that began in this
-    /// epoch. The report names no particular partition. Since protocol 8.
+    /// epoch. The report names no particular partition.
     Prepared(Epoch),
 }
 
@@ -99,9 +97,7 @@ impl Report {
             Stage::Dropped => at.former.contains(&self.by),
             Stage::Delivered => ring.member(self.by).is_some_and(|member| member.leaving),
             Stage::Restored(nonce) => {
-                return ring.has(Feature::Serial)
-                    && ring.member(self.by).is_some()
-                    && !ring.restores.contains(&nonce);
+                return ring.member(self.by).is_some() && !ring.restores.contains(&nonce);
             }
             Stage::Prepared(epoch) => {
                 return ring.member(self.by).is_some()

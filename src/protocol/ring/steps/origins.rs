@@ -4,14 +4,11 @@
 //! rebalancing. Not here: whose replicas go back (`control`).
 
 use super::same_members;
-use crate::ring::{Feature, MemberNumber, Partition, Ring};
+use crate::ring::{MemberNumber, Partition, Ring};
 
 /// Records the origins of the replica sets that a step has changed for the first time. Both rings have
 /// the same partitions.
 pub(super) fn record(ring: &Ring, next: &mut Ring) {
-    if !ring.has(Feature::Copying) {
-        return;
-    }
     for (old, new) in ring.partitions.iter().zip(&mut next.partitions) {
         if new.origin.is_empty() && new.row != old.row {
             new.origin.clone_from(&old.row);

@@ -1,7 +1,6 @@
-//! Changes of the settings that rings have had since protocol 7.
+//! Changes of the settings that a ring holds: copies, policies, and those of the Redis front.
 //!
-//! Invariant: a setting under which requests could never succeed is refused. Not here: whether the
-//! cluster has switched the setting's feature on (`control`).
+//! Invariant: a setting under which requests could never succeed is refused.
 
 use serde::{Deserialize, Serialize};
 
@@ -30,21 +29,21 @@ pub enum SettingChange {
     },
     /// Changes the replication factor. Replica sets then grow or shrink one replica at a time.
     Copies(Copies),
-    /// Makes a database of Redis clients stand for a bucket. Since protocol 9.
+    /// Makes a database of Redis clients stand for a bucket.
     MapDatabase {
         /// The number of the database.
         database: i64,
         /// The bucket; `None` for the database's own.
         bucket: Option<String>,
     },
-    /// Sets the keyspace notifications, as `CONFIG SET` does. Since protocol 9.
+    /// Sets the keyspace notifications, as `CONFIG SET` does.
     Events {
         /// Only for this bucket; for all when `None`.
         bucket: Option<String>,
         /// The new classes.
         classes: EventClasses,
     },
-    /// Limits the bytes per second that each member copies, or lifts the limit. Since protocol 10.
+    /// Limits the bytes per second that each member copies, or lifts the limit.
     CopyRate(Option<u64>),
 }
 
@@ -193,7 +192,7 @@ mod tests {
     #[test]
     fn policies_are_part_of_a_ring_only_while_there_are_some() {
         let is_packed = |ring: &Ring| pack(ring).windows(8).any(|bytes| bytes == b"policies");
-        let (ring, policy) = (alone().with_all_features(), BucketPolicy::default());
+        let (ring, policy) = (alone(), BucketPolicy::default());
         let with = apply(&ring, set("a*", policy)).expect("a ring");
         assert_eq!((with.policies.of("ab"), &with.partitions), (Some(&policy), &ring.partitions));
         assert_eq!(unpack(&pack(&with)), Ok(with.clone()));
@@ -205,7 +204,7 @@ mod tests {
 
     #[test]
     fn impossible_policies_and_too_many_are_refused() {
-        let (mut ring, plain) = (alone().with_all_features(), BucketPolicy::default());
+        let (mut ring, plain) = (alone(), BucketPolicy::default());
         for (policy, why) in [
             (BucketPolicy { read_level: Level::Count(4), ..plain }, "replication factor of 3"),
             (BucketPolicy { write_level: Level::Count(0), ..plain }, "of 0"),

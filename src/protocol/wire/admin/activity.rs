@@ -1,4 +1,4 @@
-//! What the clients of the nodes are doing: hot keys, slow requests and subscriptions. Since protocol 8.
+//! What the clients of the nodes are doing: hot keys, slow requests and subscriptions.
 //!
 //! The node that a client asks sends the query to every member that is up, and adds their answers to
 //! its own. The same exchange fills the script caches, and waits for a ring. The server handles these
@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::ring::Feature;
 use crate::wire::Scope;
 
 /// A request that takes at least this long counts as slow, in microseconds.
@@ -36,9 +35,9 @@ pub enum ActivityQuery {
         wanted: WantedSubscriptions,
     },
     /// Has the asked node tell the others of its last `SCRIPT FLUSH`, and send them the cached script with
-    /// this digest. Since protocol 9.
+    /// this digest.
     ShareScript(Option<String>),
-    /// Each node answers once it serves under the ring with this epoch. Since protocol 9.
+    /// Each node answers once it serves under the ring with this epoch.
     AwaitEpoch(u32),
 }
 
@@ -64,14 +63,6 @@ impl ActivityQuery {
             ActivityQuery::Subscriptions { bucket, .. } => Scope::Bucket(bucket),
             // A script runs with the rights of its caller, whoever has loaded it.
             ActivityQuery::ShareScript(_) | ActivityQuery::AwaitEpoch(_) => Scope::Cluster,
-        }
-    }
-
-    /// The feature that all members need for it.
-    pub fn feature(&self) -> Feature {
-        match self {
-            ActivityQuery::Top { .. } | ActivityQuery::Subscriptions { .. } => Feature::Activity,
-            ActivityQuery::ShareScript(_) | ActivityQuery::AwaitEpoch(_) => Feature::RedisSettings,
         }
     }
 }
@@ -142,7 +133,7 @@ pub enum ActivityMessage {
     Query(ActivityQuery),
     /// The sender's part.
     Part(Activity),
-    /// Scripts for the receiver's cache. It answers with an empty part. Since protocol 9.
+    /// Scripts for the receiver's cache. It answers with an empty part.
     Scripts(SharedScripts),
 }
 

@@ -1,7 +1,6 @@
 //! Ring changes that are planned or decided together, including a change of copies.
 //!
-//! Invariant: a set without a change of copies travels as the released [`Question`], so that nodes
-//! of earlier releases accept it.
+//! Invariant: a set without a change of copies travels as a [`Question`].
 
 use serde::{Deserialize, Serialize};
 
@@ -79,7 +78,6 @@ mod tests {
             let request = set.clone().into_request(String::new());
             let spec = request.spec();
             assert_eq!((spec.role, spec.effect), (RequiredRole::Admin, SideEffect::Ring));
-            assert_eq!(request.requirement().is_some(), set.copies.is_some());
             let plan = Request::Cluster(ClusterRequest::Plan(set.clone()));
             assert_eq!(plan.spec().role, RequiredRole::Read);
             assert_eq!(matches!(plan.spec().scope, Scope::AllBuckets), set.copies.is_some());

@@ -1,4 +1,4 @@
-//! Requests about the whole cluster that the released [`Question`](crate::wire::Question) cannot hold.
+//! Requests about the whole cluster other than a [`Question`](crate::wire::Question).
 //!
 //! They travel as MessagePack with named fields, in frames of the kind
 //! [`Kind::Cluster`](crate::wire::Kind::Cluster). Not here: how a change is decided (`control`).
@@ -14,7 +14,7 @@ use crate::wire::{
     DeletedKeys, KeyBounds, KeyQuery, PlacementInfo, TypedKeyPage,
 };
 
-/// A request about the cluster's settings or keys. Since protocol 7.
+/// A request about the cluster's settings or keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterRequest {
     /// Lists the bucket policies. The response is a [`PolicyList`].
@@ -36,33 +36,31 @@ pub enum ClusterRequest {
     Keys(KeyQuery),
     /// Asks which keys have changed since a cursor. The response is a [`ClusterAnswer::Changes`].
     Changes(ChangeQuery),
-    /// Lists a range of keys in byte order. The response is a [`ClusterAnswer::Keys`]. Since
-    /// protocol 8.
+    /// Lists a range of keys in byte order. The response is a [`ClusterAnswer::Keys`].
     SortedKeys {
         /// The page. Its cursor is that of a sorted list.
         query: KeyQuery,
         /// The range in each bucket.
         bounds: KeyBounds,
     },
-    /// Shows the node's key cache. The response is a [`ClusterAnswer::KeyCache`]. Since protocol 8.
+    /// Shows the node's key cache. The response is a [`ClusterAnswer::KeyCache`].
     KeyCache,
     /// Asks for the size of the versions on the node. The response is a
-    /// [`ClusterAnswer::HistoryBytes`]. Since protocol 8.
+    /// [`ClusterAnswer::HistoryBytes`].
     HistoryBytes,
-    /// Asks what the clients of all nodes do. The response is a [`ClusterAnswer::Activity`]. Since
-    /// protocol 8.
+    /// Asks what the clients of all nodes do. The response is a [`ClusterAnswer::Activity`].
     Activity(ActivityQuery),
     /// Asks for the time by the slowest clock of the members. The response is a
-    /// [`ClusterAnswer::EarliestClock`]. Since protocol 9.
+    /// [`ClusterAnswer::EarliestClock`].
     EarliestClock,
-    /// Deletes many keys. The response is a [`ClusterAnswer::Deleted`]. Since protocol 9.
+    /// Deletes many keys. The response is a [`ClusterAnswer::Deleted`].
     Delete(DeleteKeys),
     /// Asks for the mapped databases and the notifications. The response is a
-    /// [`ClusterAnswer::RedisSettings`]. Since protocol 9.
+    /// [`ClusterAnswer::RedisSettings`].
     RedisSettings,
 }
 
-/// The answer to a [`ClusterRequest`] that the released [`Answer`](crate::wire::Answer) cannot hold.
+/// The answer to a [`ClusterRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(clippy::large_enum_variant, reason = "a released variant cannot be boxed")]
 pub enum ClusterAnswer {

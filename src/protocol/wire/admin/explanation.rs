@@ -72,7 +72,7 @@ pub struct ValueInfo {
     /// Milliseconds since 1970 on the coordinator's clock.
     pub written_at_ms: u64,
     /// When the value expires by the renewals at this node, in milliseconds since 1970. `None` if
-    /// it does not, and from older nodes.
+    /// it does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at_ms: Option<u64>,
     /// Dots of other values that its writer had seen, as text.

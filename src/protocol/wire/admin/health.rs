@@ -1,4 +1,4 @@
-//! The health of a cluster as a type. The released [`Status`] holds it as a word.
+//! The health of a cluster as a type. A [`Status`] holds it as a word.
 
 use crate::wire::Status;
 

@@ -1,7 +1,8 @@
 //! Where a cluster keeps its copies, and plans that may change that.
 //!
-//! These types extend the released [`RingInfo`](crate::wire::RingInfo) and [`PlanInfo`], which cannot get
-//! new fields. Invariant: as for questions, fields are added, never renamed.
+//! These types extend [`RingInfo`](crate::wire::RingInfo) and [`PlanInfo`].
+//!
+//! Invariant: as for questions, fields are added, never renamed.
 
 use std::collections::BTreeMap;
 
@@ -29,14 +30,14 @@ pub struct PlacementInfo {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_rate: Option<u64>,
     /// The progress of rebalancing. A node collects the copied bytes from the members when it is
-    /// asked for its status, so ask for that first. `None` from nodes up to release 0.1.3.
+    /// asked for its status, so ask for that first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<ProgressInfo>,
-    /// The memory of the node that answers. `None` from nodes up to release 0.1.3.
+    /// The memory of the node that answers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_memory: Option<super::memory::MemoryInfo>,
-    /// The latencies of the members that are up, by their node IDs. Members up to release 0.1.3 report
-    /// none, and neither does a member in its first seconds.
+    /// The latencies of the members that are up, by their node IDs. A member reports none in its
+    /// first seconds.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub latencies: BTreeMap<String, LatencyInfo>,
 }
@@ -93,19 +94,6 @@ pub struct ChangePlan {
     pub copies_after: Copies,
     /// Consequences that the figures do not show.
     pub warnings: Vec<PlanWarning>,
-}
-
-impl From<PlanInfo> for ChangePlan {
-    /// The plan of a node of an earlier release, whose cluster has one fixed number of copies.
-    fn from(info: PlanInfo) -> Self {
-        let copies = Copies::Total(info.copies);
-        ChangePlan {
-            info,
-            copies_before: copies.clone(),
-            copies_after: copies,
-            warnings: Vec::new(),
-        }
-    }
 }
 
 /// A consequence of a change that an operator should know beforehand.

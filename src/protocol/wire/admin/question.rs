@@ -26,7 +26,7 @@ pub enum Question {
         /// The maximum number of keys.
         limit: u32,
     },
-    /// A page of the keys that have a value, in the order of the ring. Since protocol 6.
+    /// A page of the keys that have a value, in the order of the ring.
     Keys {
         /// Only in this bucket; everywhere when `None`.
         bucket: Option<String>,
@@ -98,8 +98,7 @@ pub enum Answer {
 pub struct Finding {
     /// `bad` (act now), `waits` (temporary) or `fine` (a note).
     pub grade: String,
-    /// The kind of problem, for programs. It stays the same when the wording changes. Empty from
-    /// older nodes.
+    /// The kind of problem, for programs. It stays the same when the wording changes.
     #[serde(default)]
     pub code: String,
     /// The fact and its effect, as sentences.
@@ -187,7 +186,7 @@ pub struct Status {
     #[serde(default)]
     pub node_log: LogStats,
     /// In how many seconds the node's disk will be full if the log grows as it did in the last
-    /// hour. Absent if it does not grow, and from earlier releases.
+    /// hour. Absent if it does not grow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_disk_full_in_s: Option<u64>,
     /// Why the node does not serve yet, as a sentence; empty when it serves.

@@ -1,5 +1,4 @@
-//! The messages of batched commands, which are confirmed together and run to completion. Since
-//! protocol 9.
+//! The messages of batched commands, which are confirmed together and run to completion.
 //!
 //! A front does not turn such a command into a request. It adds it to a [`CommandBatch`] as it has
 //! come, and gets its reply in a [`ReplyBatch`]. The shard that has the key runs it with the front's

@@ -21,7 +21,7 @@ const SMALL_REPLY_BYTES: usize = 128;
 pub enum BatchedReply<'a> {
     /// It has run, and its front's runner has given it this reply.
     Done(&'a [u8]),
-    /// The same for an available write that has fallen short of its level. Since protocol 10.
+    /// The same for an available write that has fallen short of its level.
     Short(&'a [u8]),
     /// It has had no effect. Its front must send it as a request instead.
     Declined,

@@ -1,4 +1,4 @@
-//! The levels and options of a batched command. Any but the default ones need protocol 10.
+//! The levels and options of a batched command.
 //!
 //! | field | form |
 //! |---|---|

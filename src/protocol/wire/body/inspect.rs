@@ -57,7 +57,7 @@ impl Body for Inspected {
 /// | missed | count, then u16 each |
 /// | more | flag |
 /// | siblings | count, then per key: key, how many u16 |
-/// | behind | u64; left out if it is 0, and for protocol 4 |
+/// | behind | u64; left out if it is 0 |
 impl Body for Counted {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u64_le(self.keys);

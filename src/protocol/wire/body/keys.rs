@@ -20,7 +20,7 @@ const HAS_EXPIRED: u8 = 2;
 /// | through | u64 |
 /// | slots | count, then per slot: slot u16, flags u8, expired, clock set, keys |
 /// | expired | dots; only with flag 2 |
-/// | flags | 1: the replica counts; 2: it names expired values, since protocol 7 |
+/// | flags | 1: the replica counts; 2: it names expired values |
 /// | keys | count, then per key: key, entry without values |
 /// | names | only if they were asked for: count, each key, and the next name as a byte string, empty at the end |
 impl Body for Listed {

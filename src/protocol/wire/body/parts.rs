@@ -13,7 +13,7 @@
 //! | values | count, then per value: dot; value, value or none, preview, or nothing |
 //! | delta | context set, flags u8, \[deleted dot\], \[replaced dots\], \[renewals\], values |
 //! | delta flags | bit 0: it is a delete; 1: it names older writes that it replaced; 2: renewals |
-//! | renewals | [`Renewals::encode`]; since protocol 7 |
+//! | renewals | [`Renewals::encode`] |
 //! | entry | \[the bytes `80 00` and renewals\], residual set, values by ascending dot |
 
 use bytes::Bytes;

@@ -23,8 +23,7 @@ fn flag(flag: u8, is_set: bool) -> u8 {
 /// | key | key |
 /// | delta | delta |
 ///
-/// `overwrites` and `local` are flags of the header, so that earlier releases read the body as it
-/// is.
+/// `overwrites` and `local` are flags of the header.
 impl Body for Store {
     fn flags(&self) -> u8 {
         flag(FLAG_OVERWRITES, self.overwrites) | flag(FLAG_LOCAL, self.local)

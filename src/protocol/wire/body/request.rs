@@ -7,8 +7,7 @@ use super::{Body, BodyReader};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::wire::requests::write::name_bytes_max;
 use crate::wire::{
-    Basis, FLAG_FORWARDED, Get, GetReply, Options, Outcome, Put, PutReply, Read, Source, Ttl,
-    Write, legacy,
+    Basis, FLAG_FORWARDED, Get, GetReply, Options, Outcome, Put, PutReply, Read, Source, Ttl, Write,
 };
 
 const STRICT: u8 = 1;
@@ -30,7 +29,7 @@ const CONFLICTING_OPTIONS: Malformed = Malformed("options of a put that do not g
 /// | writer | byte string, UTF-8, as long as [`Write::check`] allows |
 /// | key | byte string |
 /// | context | byte string, only with option 8 |
-/// | TTL | varint, milliseconds, only with option 32; since protocol 7 |
+/// | TTL | varint, milliseconds, only with option 32 |
 /// | deadline | varint, milliseconds since 1970, only with options 32 and 64 |
 /// | value | the rest, only with option 2 |
 ///
@@ -38,11 +37,11 @@ const CONFLICTING_OPTIONS: Malformed = Malformed("options of a put that do not g
 /// the [`Options`] are flags of the header, so that forwarding leaves the body as it is.
 impl Body for Write {
     fn flags(&self) -> u8 {
-        self.put.flags() | self.options.to_flags()
+        self.options.to_flags() | if self.put.forwarded { FLAG_FORWARDED } else { 0 }
     }
 
     fn set_flags(&mut self, flags: u8) {
-        self.put.set_flags(flags);
+        self.put.forwarded = flags & FLAG_FORWARDED != 0;
         self.options = Options::from_flags(flags);
     }
 
@@ -84,26 +83,6 @@ impl Body for Write {
             forwarded,
         };
         Ok(Write::from(put).with_ttl(ttl))
-    }
-}
-
-/// The body of a [`Write`]. A TTL field is read into the writer's name, which is the only place
-/// that the released type has for it.
-impl Body for Put {
-    fn flags(&self) -> u8 {
-        if self.forwarded { FLAG_FORWARDED } else { 0 }
-    }
-
-    fn set_flags(&mut self, flags: u8) {
-        self.forwarded = flags & FLAG_FORWARDED != 0;
-    }
-
-    fn put(&self, out: &mut Vec<u8>) {
-        put_write(self, None, out);
-    }
-
-    fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
-        Write::take(fields).map(legacy::fold_ttl)
     }
 }
 

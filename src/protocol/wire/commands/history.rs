@@ -1,4 +1,4 @@
-//! The commands on the history of a key, and their results. Since protocol 8.
+//! The commands on the history of a key, and their results.
 //!
 //! All times are in milliseconds since 1970. Not here: how versions are stored (`types`), and running
 //! the commands (`shard::execution`).
@@ -170,8 +170,7 @@ pub struct KeyVersion {
     pub expires_at: Option<u64>,
     /// Whether no later write has replaced it.
     pub is_live: bool,
-    /// The newest earlier version of the same string or member that its writer had seen. Earlier releases
-    /// do not send this.
+    /// The newest earlier version of the same string or member that its writer had seen.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub based_on: Option<Dot>,
 }

@@ -58,8 +58,7 @@ pub struct Commands {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_serial: bool,
     /// Whether the commands stand for a plain read and a plain write. The read must then meet its
-    /// level, and they are refused at once where those two requests would do better. Since
-    /// protocol 8.
+    /// level, and they are refused at once where those two requests would do better.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_read_and_write: bool,
     /// The client's ID for a [`Command::SetIf`], the same for every attempt. An attempt that finds
@@ -67,7 +66,7 @@ pub struct Commands {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<NonZeroU128>,
     /// Whether the commands cause no keyspace notifications, because they are a part of something that
-    /// the client's node reports. Since protocol 9.
+    /// the client's node reports.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub omits_events: bool,
 }
@@ -88,8 +87,7 @@ pub enum Condition {
     Version(Vec<Version>),
     /// The key has none of these versions.
     OtherVersion(Vec<Version>),
-    /// This causal context covers all that the key has. It is empty if it covers nothing. Since
-    /// protocol 8.
+    /// This causal context covers all that the key has. It is empty if it covers nothing.
     Seen(Bytes),
 }
 
@@ -240,8 +238,6 @@ pub enum Command {
     /// Gives `Version` if the key has this one. Otherwise it gives `Unmet`, and no later command of
     /// the request runs.
     Require { version: u64 },
-    /// Runs a script, which may call the other commands: `Script`.
-    Script(Box<Script>),
     /// Tells the key's version, and the values and the context of a string: `State`. The values
     /// have their `bytes` only if they are asked for.
     Read { bytes: bool },
@@ -249,8 +245,8 @@ pub enum Command {
     Lease(LeaseCommand),
     /// Reads or changes the key's history: `History`. It must be the only command of its request.
     History(HistoryCommand),
-    /// Like `Script`, with these `KEYS`, and it may publish: `Script` or `Published`. In a serial
-    /// bucket it may use any key.
+    /// Runs a script with these `KEYS`, which may call the other commands: `Script`, or `Published`
+    /// if it has published. In a serial bucket it may use any key.
     Eval { script: Box<Script>, keys: Vec<Bytes> },
     /// Makes the later commands use this key of the serial bucket: `Count`, which is 0.
     UseKey(Bytes),
@@ -269,10 +265,10 @@ pub enum Command {
     PopFirst { sources: Sources, end: End, count: u64, skips_others: bool },
     /// Takes a step of a transaction across slots. Clients cannot send it.
     Commit(Box<CommitStep>),
-    /// Adds bytes to the end of a string, and keeps its TTL: `Count` of all its bytes. Since protocol 9.
+    /// Adds bytes to the end of a string, and keeps its TTL: `Count` of all its bytes.
     Append { value: Bytes },
     /// Like `Scan` of a hash from its start. A small one comes whole, in the order in which its fields
-    /// were written. Since protocol 9.
+    /// were written.
     Fields { limit: Option<u32>, contents: bool },
 }
 
@@ -398,7 +394,7 @@ pub struct Results {
     /// Whether an available request was served below its level.
     pub is_short: bool,
     /// In a serial bucket, its time in milliseconds since 1970, if a result has a deadline. The time that
-    /// is left counts from this, and not from the client's clock. Earlier releases do not tell it.
+    /// is left counts from this, and not from the client's clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_ms: Option<u64>,
 }
@@ -497,7 +493,7 @@ impl Commands {
 
     /// Refuses commands that name an invalid key, or that the bucket of their `key` does not have.
     pub fn check_keys(&self, key: &Key) -> Result<(), FailureReason> {
-        for command in self.commands.iter().filter(|it| it.is_since_transactions()) {
+        for command in self.commands.iter().filter(|it| it.is_transactional()) {
             let is_own = |name: &Bytes| name == key.key();
             let fits_any_bucket = match command {
                 Command::Eval { keys, .. } => keys.iter().all(is_own),
@@ -590,7 +586,7 @@ impl Command {
 
     /// Whether the command may need more memory and disk space for the key.
     pub fn adds(&self) -> bool {
-        if let Command::Script(script) | Command::Eval { script, .. } = self {
+        if let Command::Eval { script, .. } = self {
             return !script.is_read_only;
         }
         if let Command::List(command) = self {
@@ -643,12 +639,12 @@ impl Command {
     pub fn needs_exclusion(&self) -> bool {
         self.has_condition()
             || matches!(self, Command::Pop { .. } | Command::Version | Command::Require { .. })
-            || matches!(self, Command::Script(_) | Command::Append { .. })
-            || self.is_since_transactions()
+            || matches!(self, Command::Append { .. })
+            || self.is_transactional()
     }
 
-    /// Whether only nodes with [`Feature::Transactions`](crate::ring::Feature) know the command.
-    pub fn is_since_transactions(&self) -> bool {
+    /// Whether the command is a script or a part of a transaction, or needs a serial bucket.
+    fn is_transactional(&self) -> bool {
         matches!(
             self,
             Command::Eval { .. }
@@ -728,7 +724,6 @@ impl Command {
             Command::SetAllIfAbsent { pairs } => (size_of_pairs(pairs), &[]),
             Command::List(command) => (command.size(), &[]),
             Command::PopFirst { sources, .. } => (sources.size(), &[]),
-            Command::Script(script) => (script.size(), &[]),
             Command::Lease(LeaseCommand::Acquire { holder, .. }) => (holder.len(), &[]),
             Command::DeleteSeen { receipt } => (receipt.size(), &[]),
             Command::Put { members, .. } => (0, members),

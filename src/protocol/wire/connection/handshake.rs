@@ -17,33 +17,19 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::pack::pack_into;
-use crate::ring::{ClusterId, Feature, MemberNumber, NodeId, Ring};
+use crate::ring::{
+    ClusterId, MemberNumber, NodeId, PROTOCOL_MAX, PROTOCOL_MIN, Ring, protocol_of_peers,
+};
 use crate::wire::framing::codec::unpack;
 use crate::wire::framing::frame::{Header, seal};
 use crate::wire::{Kind, WireError};
 
-/// The oldest protocol that this release speaks, which is that of the first release.
-pub const PROTOCOL_MIN: u16 = 4;
-/// The newest protocol that this release speaks.
-pub const PROTOCOL_MAX: u16 = Feature::NEWEST_PROTOCOL;
-/// The first protocol with `StoredBeside`.
-pub const PROTOCOL_STORED_BESIDE: u16 = 5;
-/// The first protocol whose nodes hide and remove values that have expired. Earlier ones only keep
-/// them.
-pub const PROTOCOL_TTLS: u16 = 6;
-/// The first protocol with lists of keys.
-pub const PROTOCOL_KEYS: u16 = 6;
-/// The first protocol with [`Operation`](crate::wire::Operation)s.
-pub const PROTOCOL_OPERATIONS: u16 = 7;
-/// The first protocol in which the TTL of a write is a field, and may have a deadline.
-pub const PROTOCOL_TTL_FIELD: u16 = 7;
-/// The first protocol in which a failure names its [`FailureReason`](crate::wire::FailureReason).
-pub const PROTOCOL_FAILURE_REASONS: u16 = 7;
-/// The first protocol whose nodes answer the Sentinel and Cluster commands of Redis, and say in
-/// their heartbeats if their Redis front is off.
-pub const PROTOCOL_REDIS_DISCOVERY: u16 = 7;
 /// The longest name of a client or node, in bytes.
 pub const NAME_BYTES_MAX: usize = 256;
+
+/// The message with which a node refuses a client because its native front is off. The refusal has
+/// the same code as one of credentials, so clients recognise it by these words, which must not change.
+pub const NATIVE_CLOSED: &str = "this node takes no clients of the native protocol; open it with the setting fronts, or ask another node";
 
 /// A connection's first frame, from the dialler.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -220,11 +206,9 @@ impl Hello {
         Hello { protocol_min, protocol_max, purpose, patience_ms: None, token: None }
     }
 
-    /// A hello to another node. It offers no protocol that is older than that of the dialler's
-    /// ring.
+    /// A hello to another node. It offers no protocol that is too old for the dialler's ring.
     pub fn to_node(purpose: Purpose, ring: Option<&Ring>) -> Self {
-        let protocol_min = ring.map_or(0, |ring| ring.protocol).max(PROTOCOL_MIN);
-        Hello { protocol_min, ..Hello::new(purpose) }
+        Hello { protocol_min: protocol_of_peers(ring), ..Hello::new(purpose) }
     }
 }
 
@@ -273,26 +257,26 @@ impl Host<'_> {
     }
 
     fn protocol(&self, hello: &Hello) -> Result<u16, Refused> {
-        let protocol = hello.protocol_max.min(PROTOCOL_MAX);
-        // The ring switch changes nothing that an older client sees, so such clients are still
-        // accepted.
-        let is_node = !matches!(hello.purpose, Purpose::Client { .. });
-        if let Some(ring) = self.ring.filter(|ring| is_node && protocol < ring.protocol) {
-            let words = format!(
-                "the cluster of {} has switched to protocol {}, and the calling node speaks only up to {}; \
-                 upgrade ringdove on the calling node",
-                self.name, ring.protocol, hello.protocol_max
-            );
-            return Err(Refused::new(Refusal::Protocol, words));
-        }
-        if protocol >= hello.protocol_min.max(PROTOCOL_MIN) {
+        let (name, protocol) = (self.name, hello.protocol_max.min(PROTOCOL_MAX));
+        // The switch changes nothing that a client of the previous release sees.
+        let (caller, needed) = match hello.purpose {
+            Purpose::Client { .. } => ("client", PROTOCOL_MIN),
+            Purpose::Lane { .. } | Purpose::Control { .. } => {
+                ("node", protocol_of_peers(self.ring))
+            }
+        };
+        let words = if protocol < needed {
+            format!(
+                "{name} needs protocol {needed}, and this {caller} speaks only up to {protocol}; upgrade this {caller}"
+            )
+        } else if protocol < hello.protocol_min {
+            format!(
+                "{name} speaks only up to protocol {protocol}, and this {caller} needs {}; upgrade ringdove on {name}",
+                hello.protocol_min
+            )
+        } else {
             return Ok(protocol);
-        }
-        let words = format!(
-            "{} speaks protocols {PROTOCOL_MIN} to {PROTOCOL_MAX}, the caller {} to {}; \
-             bring the older of the two to a newer release",
-            self.name, hello.protocol_min, hello.protocol_max
-        );
+        };
         Err(Refused::new(Refusal::Protocol, words))
     }
 

@@ -1,7 +1,7 @@
 //! The request by which a client checks that its node still answers.
 //!
-//! Earlier releases close the connection on a frame of an unknown kind. So a heartbeat is a
-//! question about the empty key, which every release refuses at once, on the connection's own
+//! A heartbeat is a question about the empty key, which a node refuses
+//! at once, on the connection's own
 //! thread and without any other work. That refusal is the answer.
 
 use crate::ring::{Epoch, Token};

@@ -1,6 +1,6 @@
 //! The requests by which a node checks that a lane to a member carries large messages.
 //!
-//! A check consists of `Fetch` requests for a long key that nobody stores. Every release answers them
+//! A check consists of `Fetch` requests for a long key that nobody stores. A member answers them
 //! without its disk, if only by declining. Not here: when a lane is checked, and what a missing answer
 //! means (`control`).
 
@@ -63,7 +63,6 @@ impl LaneCheck {
     /// The frames to send.
     pub fn frames(self, epoch: Epoch) -> impl Iterator<Item = Frame<Payload>> {
         let LaneCheck { key, token, request } = self;
-        // Releases before protocol 7 close a lane on which a `Fetch` has any flag.
         let fetch = Fetch { key, have: Vec::new(), synced: false, local: false, digest: false };
         std::iter::repeat_n(fetch, REQUESTS).map(move |fetch| {
             let message = PeerMessage::Fetch(fetch).into();

@@ -12,9 +12,6 @@ use crate::wire::{Frame, Kind, Payload, PeerMessage};
 pub struct LaneEnd;
 
 impl LaneEnd {
-    /// The first protocol that has it. Earlier nodes drop what is in the old connection.
-    pub const PROTOCOL: u16 = 9;
-
     /// The frame to send on the lane of a slot.
     pub fn frame(slot: Slot, epoch: Epoch) -> Frame<Payload> {
         let message = PeerMessage::Stored.into();

@@ -175,8 +175,7 @@ pub struct ChangeRequest {
     pub basis: String,
     /// The changes, which are applied together.
     pub changes: Vec<ProposedChange>,
-    /// Changes of settings, which are applied with the others. An earlier release would skip this
-    /// field, so it stays empty until the switch to protocol 7.
+    /// Changes of settings, which are applied with the others.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<SettingChange>,
 }

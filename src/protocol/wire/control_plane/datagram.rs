@@ -150,7 +150,7 @@ pub struct Hello {
     /// member itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<SocketAddr>,
-    /// The sender's earlier IDs, and the ring that it remembers. Earlier releases do not send this.
+    /// The sender's earlier IDs, and the ring that it remembers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "past")]
     pub history: Option<NodeHistory>,
@@ -162,11 +162,11 @@ pub struct Hello {
     /// about its own name, and a member about the one that it misses at this address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seeks: Option<SoughtMember>,
-    /// A member's answer to `seeks`. Earlier releases do not send it.
+    /// A member's answer to `seeks`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sighting: Option<Sighting>,
     /// The name of the sender's cluster, or of the one that it wants to be in; empty if there is
-    /// none. This field and all after it exist since protocol 9.
+    /// none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub cluster_name: String,
     /// The sender's `--expect`.
@@ -190,13 +190,11 @@ pub struct Hello {
     /// still the address with which it was admitted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not", rename = "reached")]
     pub is_reached: bool,
-    /// Whether the sender wants to replace the member of its name, at whatever address. Releases before
-    /// protocol 10 do not read this, and admit it as a further member.
+    /// Whether the sender wants to replace the member of its name, at whatever address.
     #[serde(default, skip_serializing_if = "std::ops::Not::not", rename = "n")]
     pub replaces_by_name: bool,
     /// Whether the sender was started with `--restored` on a directory that is not known to be a
     /// backup. If its earlier ID was removed while it was down, this is the disk that the ring remembers.
-    /// Releases up to 0.1.3 do not read this, and recognise that disk only by name and address.
     #[serde(default, skip_serializing_if = "std::ops::Not::not", rename = "d")]
     pub has_own_disk: bool,
 }
@@ -345,8 +343,7 @@ pub struct NodeHistory {
     /// that this member cannot return.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub original: bool,
-    /// The epoch of the ring in the backup that the node was restored from. Releases before protocol 10
-    /// do not send this.
+    /// The epoch of the ring in the backup that the node was restored from.
     #[serde(default, skip_serializing_if = "Option::is_none", rename = "b")]
     pub backup_epoch: Option<Epoch>,
 }

@@ -560,8 +560,8 @@ impl From<PackedHeader> for GossipHeader {
     }
 }
 
-/// What a node says about protocols. Releases before protocol 7 send nothing, which reads as all
-/// zeros.
+/// What a node says about protocols. If it says nothing, as the oldest releases do, all fields
+/// are 0.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "[u16; 4]", from = "[u16; 4]")]
 pub struct Protocols {
@@ -624,67 +624,60 @@ pub struct Heartbeat {
     /// boot, which means that the receiver was rolled back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rolled_back: bool,
-    /// The ID of the newest secret that the sender has; 0 if it has none, and from earlier
-    /// releases.
+    /// The ID of the newest secret that the sender has; 0 if it has none.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub secret: u64,
-    /// Whether the sender has a secret but still accepts nodes and clients without one. Earlier
-    /// releases do not send this.
+    /// Whether the sender has a secret but still accepts nodes and clients without one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub plain: bool,
-    /// Whether the sender accepts older secrets beside its newest. Earlier releases do not send this.
+    /// Whether the sender accepts older secrets beside its newest.
     #[serde(rename = "o", default, skip_serializing_if = "std::ops::Not::not")]
     pub older_secrets: bool,
-    /// Whether the sender's Redis front is turned off. Earlier releases do not send this.
+    /// Whether the sender's Redis front is turned off.
     #[serde(rename = "r", default, skip_serializing_if = "std::ops::Not::not")]
     pub redis_off: bool,
-    /// Whether the sender has no memory for new keys. Earlier releases do not send this.
+    /// Whether the sender has no memory for new keys.
     #[serde(rename = "k", default, skip_serializing_if = "std::ops::Not::not")]
     pub keys_full: bool,
-    /// Why the sender does not store writes in time, if it does not. Earlier releases do not send this.
+    /// Why the sender does not store writes in time, if it does not.
     #[serde(rename = "s", default, skip_serializing_if = "Option::is_none")]
     pub stall: Option<StallCause>,
-    /// Whether an operation of the sender's disk was slow in the last 15 s. Earlier releases do not send this.
+    /// Whether an operation of the sender's disk was slow in the last 15 s.
     #[serde(rename = "w", default, skip_serializing_if = "std::ops::Not::not")]
     pub disk_was_slow: bool,
-    /// The sender's latency, and whether it is slow. Earlier releases do not send this, and neither does a
-    /// member in its first seconds.
+    /// The sender's latency, and whether it is slow. A member does not send this in its first seconds.
     #[serde(rename = "y", default, skip_serializing_if = "Option::is_none")]
     pub latency: Option<Latency>,
-    /// How many seconds ago the keys expired that the sender is removing; 0 unless that is long. Earlier
-    /// releases do not send this.
+    /// How many seconds ago the keys expired that the sender is removing; 0 unless that is long.
     #[serde(rename = "x", default, skip_serializing_if = "is_zero")]
     pub expiry_backlog_s: u32,
-    /// A member that runs, but to which the sender cannot send data. Earlier releases do not send this.
+    /// A member that runs, but to which the sender cannot send data.
     #[serde(rename = "l", default, skip_serializing_if = "Option::is_none")]
     pub cut_off_from: Option<MemberNumber>,
-    /// The space on the sender's disk. Earlier releases do not send this.
+    /// The space on the sender's disk.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
     pub space: Option<DiskSpace>,
     /// The sender's protocols. This field and the next have short names, because nearly every
     /// heartbeat has them.
     #[serde(rename = "p", default, skip_serializing_if = "Protocols::is_unknown")]
     pub protocols: Protocols,
-    /// In an answer, the sender's wall clock in milliseconds since 1970. 0 in a probe, and from
-    /// earlier releases.
+    /// In an answer, the sender's wall clock in milliseconds since 1970. 0 in a probe.
     #[serde(rename = "t", default, skip_serializing_if = "is_zero")]
     pub time_ms: u64,
     /// In an answer, the milliseconds that the sender adds to its wall clock, because that differs
-    /// from the other members'. Earlier releases add nothing.
+    /// from the other members'.
     #[serde(rename = "c", default, skip_serializing_if = "is_zero")]
     pub correction_ms: i64,
     /// In an answer, whether the sender has yet to compare its clock with others after its start.
     #[serde(rename = "u", default, skip_serializing_if = "std::ops::Not::not")]
     pub clock_unchecked: bool,
     /// In an answer, whether the sender has chosen its time without a majority of the members.
-    /// Earlier releases do not send this.
     #[serde(rename = "g", default, skip_serializing_if = "std::ops::Not::not")]
     pub time_guessed: bool,
-    /// In the answer to a probe that is out of order, the receiver's latest probe. Earlier releases do
-    /// not answer such a probe.
+    /// In the answer to a probe that is out of order, the receiver's latest probe.
     #[serde(rename = "q", default, skip_serializing_if = "Option::is_none")]
     pub latest_probe: Option<LatestProbe>,
-    /// The sender's most severe notices. Earlier releases do not send them.
+    /// The sender's most severe notices.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notices: Vec<NoticeCode>,
     /// Piggybacked rumours.

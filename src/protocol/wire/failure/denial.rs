@@ -34,9 +34,4 @@ pub enum Denial {
         /// The buckets of the token: a name, or a prefix followed by `*`.
         granted_buckets: String,
     },
-    /// The node gave the reason only in English, as nodes of earlier releases do.
-    Other {
-        /// The node's words.
-        problem: String,
-    },
 }

@@ -329,7 +329,7 @@ pub enum FailureReason {
     KeyMemoryFull {
         /// The number of keys that the shard holds.
         keys: u64,
-        /// The memory that they may take. Nodes of earlier releases round it to 0.1 MiB.
+        /// The memory that they may take.
         limit_bytes: u64,
     },
     /// A value is corrupt on the node's disk, and no replica that answered has a copy.
@@ -367,8 +367,7 @@ pub enum FailureReason {
     /// Some of the node's shards did not answer in time.
     ShardsTimedOut,
 
-    /// The node named no reason, or one that this release does not know. Its release is an
-    /// earlier or a later one.
+    /// The node named a reason that this release does not know, because its release is a later one.
     #[serde(skip)]
     Other(Box<OtherFailure>),
 }
@@ -391,14 +390,22 @@ pub struct OtherFailure {
     pub(in crate::wire) code: FailureCode,
     /// The message exactly as it was received.
     pub(in crate::wire) message: String,
-    pub(in crate::wire) problem: String,
-    pub(in crate::wire) remedy: String,
 }
 
 impl FailureReason {
-    /// The refusal of a request that needs a protocol to which the cluster has not switched.
-    pub fn upgrade_incomplete(ability: &str) -> Self {
-        FailureReason::UpgradeIncomplete { ability: ability.to_owned() }
+    /// A failure of which only the code and the message are known.
+    #[doc(hidden)]
+    pub fn other(code: FailureCode, message: impl Into<String>) -> Self {
+        FailureReason::Other(Box::new(OtherFailure { code, message: message.into() }))
+    }
+
+    /// A leader's refusal of a ring change. `ControlMessage::Changed` carries it as its message.
+    #[doc(hidden)]
+    pub fn of_refused_change(message: String) -> Self {
+        match message.split_once("; nothing was changed; ") {
+            Some((problem, remedy)) => RingRequest::Change.refused(problem, remedy),
+            None => Self::other(FailureCode::Refused, message),
+        }
     }
 
     /// The refusal of a write for which no fallback can count, although its client has allowed them. It

@@ -1,5 +1,4 @@
-//! Checks that hold for every reason: its bytes are frozen, and clients of earlier releases
-//! understand it.
+//! Checks that hold for every reason: its bytes are frozen, and its message is made of its parts.
 //!
 //! `RINGDOVE_WRITE_VECTORS=1` rewrites the vector. Review the difference: a new reason adds lines,
 //! and the names in an existing `reason` never change.
@@ -10,15 +9,13 @@ use std::path::Path;
 use bytes::BytesMut;
 use serde::de::value::Error as DeError;
 use serde::de::{Deserializer, Error as _, Visitor};
+use serde::{Deserialize, Serialize};
 
 use super::*;
 use crate::causality::{Actor, Dot};
-use crate::pack::{pack, unpack};
+use crate::pack::pack;
 use crate::ring::{Epoch, Token};
-use crate::wire::{
-    Frame, HEADER_BYTES, Level, Message, PROTOCOL_FAILURE_REASONS, RequiredRole, Response,
-    encode_for, split, strip_failure_reason,
-};
+use crate::wire::{Frame, Level, RequiredRole, Response, encode};
 
 /// At least one example of every reason.
 fn examples() -> Vec<FailureReason> {
@@ -45,7 +42,6 @@ fn examples() -> Vec<FailureReason> {
         Forbidden(Denial::MissingRole { needed, granted: RequiredRole::Read, token }),
         Forbidden(bucket(Some("cart"))),
         Forbidden(bucket(None)),
-        Forbidden(Denial::Other { problem: text("no") }),
         InvalidKey { problem: text("the key is empty; a key has 1 to 1024 bytes") },
         InvalidWrite { problem: text("a value must live for at least 1 millisecond") },
         InvalidCursor,
@@ -152,9 +148,9 @@ fn frame<M>(message: M) -> Frame<M> {
     Frame { slot: token.slot(), epoch: Epoch(5), request: 0x99, token, message }
 }
 
-fn encoded(protocol: u16, reason: &FailureReason) -> Vec<u8> {
+fn encoded(reason: &FailureReason) -> Vec<u8> {
     let mut out = Vec::new();
-    encode_for(protocol, &frame(Response::Failure(reason.clone())), &mut out).expect("it fits");
+    encode(&frame(Response::Failure(reason.clone())), &mut out).expect("it fits");
     out
 }
 
@@ -207,7 +203,7 @@ fn every_reason_keeps_to_its_vector() {
     let mut text =
         "# Failure frames with a reason: the message, then the whole frame.\n".to_owned();
     for reason in examples() {
-        let bytes = encoded(PROTOCOL_FAILURE_REASONS, &reason);
+        let bytes = encoded(&reason);
         assert_eq!(decoded(&bytes), reason);
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         text += &format!("# {}: {reason}\n{hex}\n", name(&reason));
@@ -225,36 +221,12 @@ fn every_reason_keeps_to_its_vector() {
 }
 
 #[test]
-fn an_older_protocol_gets_the_released_bytes() {
-    // The messages cover each length of the header of a MessagePack string.
-    let long = [0, 31, 32, 255, 256, 65_535, 65_536]
-        .map(|len| FailureReason::InvalidKey { problem: "x".repeat(len) });
-    for reason in examples().into_iter().chain(long) {
-        let mut released = Vec::new();
-        let message = Message::Failure(Failure::from(&reason));
-        encode_for(PROTOCOL_FAILURE_REASONS - 1, &frame(message), &mut released).expect("it fits");
-        assert_eq!(encoded(PROTOCOL_FAILURE_REASONS - 1, &reason), released, "{reason:?}");
-        let mut stripped = Vec::new();
-        strip_failure_reason(&encoded(PROTOCOL_FAILURE_REASONS, &reason), &mut stripped);
-        assert_eq!(stripped, released, "{reason:?}");
-    }
-}
-
-#[test]
-fn the_released_type_yields_the_same_parts() {
+fn a_message_begins_with_its_problem_and_may_end_with_its_remedy() {
     for reason in examples() {
-        let bytes = encoded(PROTOCOL_FAILURE_REASONS, &reason);
-        let frame = split(&mut BytesMut::from(&bytes[..])).expect("valid").expect("whole");
-        let Message::Failure(failure) = frame.message else { panic!("{frame:?}") };
-        assert_eq!(failure, Failure::from(&reason));
-        assert_eq!((failure.what(), failure.next()), (&*reason.problem(), &*reason.remedy()));
-        let rest = failure.message.strip_suffix(&format!("; {}", failure.next()));
-        for reason in [&reason, &FailureReason::from(failure.clone())] {
-            assert_eq!(reason.without_remedy(), rest.unwrap_or(&failure.message));
-        }
-        assert_eq!(failure.is_forbidden(), matches!(reason, FailureReason::Forbidden(_)));
-        let lacks_key_memory = matches!(reason, FailureReason::KeyMemoryFull { .. });
-        assert_eq!(failure.lacks_key_memory(), lacks_key_memory);
+        let message = reason.to_string();
+        assert!(message.starts_with(&*reason.problem()), "{message}");
+        let rest = message.strip_suffix(&format!("; {}", reason.remedy()));
+        assert_eq!(reason.without_remedy(), rest.unwrap_or(&message));
     }
 }
 
@@ -276,9 +248,8 @@ fn a_reason_of_a_later_release_is_reported_by_its_code_and_message() {
 
     let unknown = take(Later::LeaseHeld { holder: "ann" });
     assert_eq!((unknown.code(), unknown.to_string()), (code, message.to_owned()));
-    assert_eq!((&*unknown.problem(), &*unknown.remedy()), ("ann holds the lease", "wait"));
-    let forwarded = encoded(PROTOCOL_FAILURE_REASONS, &unknown);
-    assert_eq!(unpack(&forwarded[HEADER_BYTES..]), Ok(Failure::new(code, message)));
+    assert_eq!((&*unknown.problem(), &*unknown.remedy()), (message, code.next()));
+    assert_eq!(decoded(&encoded(&unknown)), unknown, "it is forwarded unchanged");
 
     let with_new_field = take(Later::HintsFull { bytes: 7, zone: "east" });
     assert_eq!(with_new_field, FailureReason::HintsFull { bytes: 7 });

@@ -20,7 +20,7 @@ pub enum UnmetLevel {
 }
 
 impl FailureReason {
-    /// The level that was not met, if the reason is about one. Nodes up to 0.1.3 do not say.
+    /// The level that was not met, if the reason is about one.
     pub fn unmet_level(&self) -> Option<UnmetLevel> {
         match self {
             Self::LevelTooHigh { unmet, .. }

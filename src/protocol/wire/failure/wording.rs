@@ -1,8 +1,7 @@
 //! The English of each failure reason.
 //!
-//! Invariant: clients of earlier releases get only the message, and cut it into problem and remedy
-//! themselves. They must arrive at the same parts as this file; a test checks that for every
-//! reason. Not here: reading a message (`legacy`).
+//! Invariant: a message begins with its problem. A client that does not know a reason shows the
+//! message as it is.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -15,16 +14,11 @@ const NOT_DONE: &str = "nothing was done";
 const NOT_WRITTEN: &str = "nothing was written";
 const NOT_CHANGED_BY_READ: &str = "a read changes nothing";
 
-/// How the message of [`FailureReason::Forbidden`] begins. Earlier releases recognise it by that.
-pub(in crate::wire) const FORBIDDEN_PREFIX: &str = "forbidden: ";
 /// The remedy of [`FailureReason::Forbidden`], which is not part of its message.
-pub(in crate::wire) const FORBIDDEN_REMEDY: &str =
+const FORBIDDEN_REMEDY: &str =
     "use a token that allows this: `ringdove token new --help` shows how to make one";
-/// How the message of [`FailureReason::KeyMemoryFull`] begins. Earlier releases recognise it by
-/// that.
-pub(in crate::wire) const KEY_MEMORY_PREFIX: &str = "this node takes no new keys";
 /// The remedy of [`FailureReason::KeyMemoryFull`], which is not part of its message.
-pub(in crate::wire) const KEY_MEMORY_REMEDY: &str =
+const KEY_MEMORY_REMEDY: &str =
     "delete keys, raise `key-memory` in the configuration of the node, or add a node";
 
 /// The parts of a message, `problem; effect; remedy`.
@@ -69,9 +63,6 @@ impl FailureReason {
 
     /// The problem and its effect, for a text that states the [remedy](Self::remedy) separately.
     pub fn without_remedy(&self) -> String {
-        if let Self::Other(other) = self {
-            return other.without_remedy().to_owned();
-        }
         let mut wording = self.wording();
         if wording.separate_remedy.is_none() {
             wording.remedy = None;
@@ -83,7 +74,7 @@ impl FailureReason {
         match self {
             Self::Forbidden(denial) => {
                 let wording = denial.wording();
-                let problem = format!("{FORBIDDEN_PREFIX}{}", wording.problem).into();
+                let problem = format!("forbidden: {}", wording.problem).into();
                 Wording { problem, separate_remedy: Some(FORBIDDEN_REMEDY), ..wording }
             }
 
@@ -429,7 +420,7 @@ impl FailureReason {
             Self::KeyMemoryFull { keys, limit_bytes } => {
                 let mib = *limit_bytes as f64 / f64::from(1 << 20);
                 let problem = format!(
-                    "{KEY_MEMORY_PREFIX}, because its {keys} keys fill the {mib:.1} MiB of memory \
+                    "this node takes no new keys, because its {keys} keys fill the {mib:.1} MiB of memory \
                      for them"
                 );
                 let separate_remedy = Some(KEY_MEMORY_REMEDY);
@@ -479,9 +470,7 @@ impl FailureReason {
                 "some shards of this node did not answer in time; try again, or check its log",
             ),
 
-            Self::Other(other) => {
-                Wording { separate_remedy: Some(&other.remedy), ..undivided(&other.problem) }
-            }
+            Self::Other(other) => undivided(&other.message),
         }
     }
 }
@@ -508,7 +497,6 @@ impl Denial {
                      {granted_buckets}"
                 ))
             }
-            Denial::Other { problem } => undivided(problem),
         }
     }
 }
@@ -570,7 +558,7 @@ impl fmt::Display for Wording<'_> {
     }
 }
 
-/// The whole message, as in [`Failure::message`](super::Failure::message).
+/// The whole message: the problem, its effect and the remedy.
 impl fmt::Display for FailureReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -8,8 +8,7 @@
 //! and what a node does with the messages (`shard`).
 
 use super::body::{HAS_DEADLINE, HAS_SUBKEYS, HAS_TTL, WriteParts, take_ttl};
-use super::legacy::ttl::split_writer;
-use super::{Basis, Kind, Level, NAME_BYTES_MAX, Read, Request, Ttl, Write, requests::write};
+use super::{Basis, Kind, Level, Read, Request, Ttl, Write, requests::write};
 use crate::causality::{Dot, ValueRef, VersionVectorRef};
 use crate::fields::{Malformed, Reader, WriteFields};
 use crate::key::{Key, parts};
@@ -251,21 +250,11 @@ impl<'a> PutRef<'a> {
         unchecked.checked()
     }
 
-    /// Takes an earlier release's TTL out of the writer's name. An invalid name or TTL is left to the
-    /// slow path, which refuses it.
+    /// An invalid name or TTL is left to the slow path, which refuses it.
     #[inline(always)]
-    fn checked(mut self) -> Option<Self> {
-        if self.writer.len() > NAME_BYTES_MAX {
-            return None;
-        }
-        if self.ttl.is_none() {
-            (self.writer, self.ttl) = split_writer(self.writer);
-        }
-        if self.ttl.is_some() {
-            self.value?;
-            write::check(self.writer, self.ttl).ok()?;
-        }
-        Some(self)
+    fn checked(self) -> Option<Self> {
+        write::check(self.writer, self.ttl).ok()?;
+        (self.ttl.is_none() || self.value.is_some()).then_some(self)
     }
 
     /// The bytes of the key and the value.

@@ -5,9 +5,8 @@ use crate::causality::{Actor, Delta, DotSet, Entry, Meta, Value};
 use crate::ring::Epoch;
 use crate::types::DataType;
 use crate::wire::{
-    Basis, Content, Fetch, Fetched, Frame, Get, Header, Message, PROTOCOL_TTL_FIELD, Payload,
-    PeerMessage, Put, Request, Store, StoreReason, Write, WriteBatch, decode, encode, encode_for,
-    peek, split,
+    Basis, Content, Fetch, Fetched, Frame, Get, Header, NAME_BYTES_MAX, Payload, PeerMessage, Put,
+    Request, Store, StoreReason, Write, WriteBatch, encode, peek,
 };
 use bytes::Bytes;
 
@@ -41,13 +40,19 @@ fn frames() -> Vec<Vec<u8>> {
     };
     let entry = Entry::from_parts(vec![(dot, None)], DotSet::EMPTY);
     let clock = value.meta.context.clone();
-    let messages: Vec<Message> = vec![
-        Message::Put(put(Basis::Overwrite)),
-        Message::Put(put(Basis::Context("token".into()))),
-        Message::Put(Put { value: None, ..put(Basis::Overwrite) }),
+    let messages: Vec<Payload> = vec![
+        Payload::Request(Request::from(put(Basis::Overwrite))),
+        Payload::Request(Request::from(put(Basis::Context("token".into())))),
+        Payload::Request(Request::from(Put { value: None, ..put(Basis::Overwrite) })),
         PeerMessage::Store(Store { delta: Delta::delete(dot, clock.clone()), ..store.clone() })
             .into(),
-        Message::Get(Get { key: key.clone(), floor: Bytes::new(), level, timeout_ms, forwarded }),
+        Payload::Request(Request::from(Get {
+            key: key.clone(),
+            floor: Bytes::new(),
+            level,
+            timeout_ms,
+            forwarded,
+        })),
         PeerMessage::Store(store).into(),
         PeerMessage::Stored.into(),
         PeerMessage::Fetch(Fetch {
@@ -86,21 +91,27 @@ fn common_frames_are_read_in_place() {
         let fast = MessageRef::read(header.kind, &bytes[crate::wire::HEADER_BYTES..]);
         let fast = fast.unwrap_or_else(|| panic!("{} takes the fast path", header.kind));
         assert_eq!(fast.token().unwrap_or(header.token), header.token);
-        match (fast, split(&mut bytes.as_slice().into()).expect("valid").expect("whole").message) {
-            (MessageRef::Put(fast), Message::Put(put)) => {
+        match (
+            fast,
+            Frame::<Payload>::split(&mut bytes.as_slice().into())
+                .expect("valid")
+                .expect("whole")
+                .message,
+        ) {
+            (MessageRef::Put(fast), Payload::Request(Request::Put(Write { put, .. }))) => {
                 assert_eq!((fast.key, fast.value), (put.key.as_bytes(), put.value.as_deref()));
                 assert_eq!((fast.operation, fast.writer), (put.operation, &*put.writer));
             }
-            (MessageRef::Store(fast), Message::Peer(PeerMessage::Store(store))) => {
+            (MessageRef::Store(fast), Payload::Peer(PeerMessage::Store(store))) => {
                 assert_eq!(store.delta.dots().collect::<Vec<_>>(), [fast.dot]);
             }
-            (MessageRef::Fetch(fast), Message::Peer(PeerMessage::Fetch(fetch))) => {
+            (MessageRef::Fetch(fast), Payload::Peer(PeerMessage::Fetch(fetch))) => {
                 assert_eq!(fetch.have, Vec::from_iter(fast.have.into_iter().chain(fast.renewal)));
             }
-            (MessageRef::Fetched(fast), Message::Peer(PeerMessage::Fetched(fetched))) => {
+            (MessageRef::Fetched(fast), Payload::Peer(PeerMessage::Fetched(fetched))) => {
                 assert_eq!(fetched.entry.dots().collect::<Vec<_>>(), Vec::from_iter(fast.value));
             }
-            (MessageRef::Get(_), Message::Get(_)) | (MessageRef::Stored, _) => {}
+            (MessageRef::Get(_), Payload::Request(Request::Get(_))) | (MessageRef::Stored, _) => {}
             (fast, message) => panic!("{fast:?} is not {message:?}"),
         }
     }
@@ -111,7 +122,7 @@ fn the_fast_path_accepts_nothing_that_the_decoder_refuses() {
     for mut frame in frames() {
         let header = peek(&frame).expect("a frame").expect("all of it");
         let body = frame.split_off(crate::wire::HEADER_BYTES);
-        let is_message = |body: &[u8]| decode(header, body.to_vec().into()).is_ok();
+        let is_message = |body: &[u8]| Payload::decode(&header, &body.to_vec().into()).is_ok();
         for at in 0..body.len() {
             let short = &body[..at];
             assert!(
@@ -132,12 +143,15 @@ fn the_fast_path_accepts_nothing_that_the_decoder_refuses() {
 
 #[test]
 fn a_request_takes_the_fast_path_exactly_as_its_frame_would() {
-    let frame = split(&mut frames()[0].as_slice().into()).expect("valid").expect("whole");
-    let Message::Put(put) = frame.message.clone() else { panic!("a put") };
+    let frame =
+        Frame::<Payload>::split(&mut frames()[0].as_slice().into()).expect("valid").expect("whole");
+    let Payload::Request(Request::Put(Write { put, .. })) = frame.message.clone() else {
+        panic!("a put")
+    };
     let mut puts = vec![
         Put { again: true, ..put.clone() },
         Put { writer: "w".repeat(NAME_BYTES_MAX + 1), ..put.clone() },
-        crate::wire::legacy::ttl::with_ttl(put.clone(), 90_000),
+        Put { writer: "ann\0+90000".to_owned(), ..put.clone() },
     ];
     for basis in [Basis::Blind, Basis::Overwrite, Basis::Context("token".into())] {
         puts.push(Put { basis: basis.clone(), ..put.clone() });
@@ -206,14 +220,16 @@ fn a_batch_is_read_in_place_only_as_the_decoder_reads_it() {
 }
 
 #[test]
-fn a_ttl_stays_on_the_fast_path_in_both_encodings() {
+fn a_ttl_stays_on_the_fast_path() {
     let first = &frames()[0];
-    let frame = split(&mut first.as_slice().into()).expect("valid").expect("whole");
-    let Message::Put(put) = frame.message.clone() else { panic!("a put") };
-    let read = |protocol, ttl| {
+    let frame =
+        Frame::<Payload>::split(&mut first.as_slice().into()).expect("valid").expect("whole");
+    let Payload::Request(Request::Put(Write { put, .. })) = frame.message.clone() else {
+        panic!("a put")
+    };
+    let read = |ttl| {
         let (write, mut bytes) = (Write::from(put.clone()).with_ttl(ttl), Vec::new());
-        encode_for(protocol, &frame.clone().map(|_| Request::Put(write)), &mut bytes)
-            .expect("fits");
+        encode(&frame.clone().map(|_| Request::Put(write)), &mut bytes).expect("fits");
         let Some(MessageRef::Put(put)) =
             MessageRef::read(Kind::Put, &bytes[crate::wire::HEADER_BYTES..])
         else {
@@ -222,9 +238,6 @@ fn a_ttl_stays_on_the_fast_path_in_both_encodings() {
         assert_eq!((put.writer, put.value), ("ann", Some(&b"tea"[..])));
         put.ttl
     };
-    let (new, old) = (PROTOCOL_TTL_FIELD, PROTOCOL_TTL_FIELD - 1);
     let (ttl, deadline) = (Ttl::of_ms(90_000), Ttl::until(100_000, 10_000));
-    assert_eq!([read(new, ttl), read(old, ttl), read(old, deadline)], [Some(ttl); 3]);
-    assert_eq!(read(new, deadline), Some(deadline));
-    assert_eq!([read(new, Ttl::of_ms(0)), read(old, Ttl::of_ms(0))], [None; 2]);
+    assert_eq!([ttl, deadline, Ttl::of_ms(0)].map(read), [Some(ttl), Some(deadline), None]);
 }

@@ -8,24 +8,22 @@
 //!
 //! Invariant: `decode(encode(frame)) == frame`, and the worst outcome of any bytes is an error that
 //! names the problem. Decoding takes at most a small multiple of the frame's length in memory, and
-//! for MessagePack at most 1 MiB more per level of nesting. Not here: old encodings (`legacy`).
+//! for MessagePack at most 1 MiB more per level of nesting.
 
 use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 
 use super::frame::{Header, seal, split_raw};
 use crate::fields::Malformed;
-use crate::wire::legacy;
 use crate::wire::{
-    BatchedMessage, Frame, Kind, Message, PROTOCOL_MAX, Payload, PeerMessage, Request, Response,
-    WaitMessage, Way, WireError,
+    BatchedMessage, Frame, Kind, Payload, PeerMessage, Request, Response, WaitMessage, Way,
+    WireError,
 };
 
 /// A type that frames carry.
 pub trait Content: Sized {
-    /// Appends a frame for a receiver that speaks `protocol`. The kind and the flags of `header`
-    /// are replaced by those of the message.
-    fn encode(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError>;
+    /// Appends a frame. The kind and the flags of `header` are replaced by those of the message.
+    fn encode(&self, header: Header, out: &mut Vec<u8>) -> Result<(), WireError>;
 
     /// Reads the body of a frame. A frame that this type cannot hold is [`WireError::OutOfPlace`].
     fn decode(header: &Header, body: &Bytes) -> Result<Self, WireError>;
@@ -36,32 +34,10 @@ pub trait Content: Sized {
 /// Fails only when the message is too long for a frame, and leaves `out` unchanged then. The result
 /// of a read of many large siblings may be too long: answer that read with a failure that says so.
 pub fn encode<M: Content>(frame: &Frame<M>, out: &mut Vec<u8>) -> Result<(), WireError> {
-    encode_for(PROTOCOL_MAX, frame, out)
-}
-
-/// Appends a frame for a receiver that speaks this protocol. A message that the receiver could not
-/// read is replaced by an older one: see [`legacy`].
-pub fn encode_for<M: Content>(
-    protocol: u16,
-    frame: &Frame<M>,
-    out: &mut Vec<u8>,
-) -> Result<(), WireError> {
     let Frame { slot, epoch, request, token, ref message } = *frame;
     // The message sets the kind.
     let header = Header { slot, epoch, request, token, ..Header::new(Kind::Failure) };
-    message.encode(protocol, header, out)
-}
-
-/// [`Frame::split`] for the released [`Message`], which cannot hold an operation.
-#[cfg_attr(not(feature = "node"), inline)]
-pub fn split(buffer: &mut BytesMut) -> Result<Option<Frame>, WireError> {
-    Frame::split(buffer)
-}
-
-/// [`Frame::decode`] for the released [`Message`], which cannot hold an operation.
-#[cfg_attr(not(feature = "node"), inline)]
-pub fn decode(header: Header, body: Bytes) -> Result<Frame, WireError> {
-    Frame::decode(header, &body)
+    message.encode(header, out)
 }
 
 impl<M: Content> Frame<M> {
@@ -85,10 +61,10 @@ impl<M: Content> Frame<M> {
 /// Implements `kind`, `write` and `read` for an enum whose variants are named like their [`Kind`]s.
 ///
 /// Each line names a module with the functions `write` and `read`, and the variants whose bodies
-/// have that form. `or` names a variant that holds another enum of messages.
+/// have that form.
 macro_rules! messages {
     (
-        $messages:ident $(or $other:ident)? { $($form:ident: $($variant:ident)*;)* }
+        $messages:ident { $($form:ident: $($variant:ident)*;)* }
         $(empty: $($empty:ident)*)?
     ) => {
         impl $messages {
@@ -97,17 +73,15 @@ macro_rules! messages {
                 match self {
                     $($($messages::$variant(_) => Kind::$variant,)*)*
                     $($($messages::$empty => Kind::$empty,)*)?
-                    $($messages::$other(message) => message.kind(),)?
                 }
             }
 
             #[cfg_attr(not(feature = "node"), inline)]
-            fn write(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
+            fn write(&self, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
                 let header = Header { kind: self.kind(), ..header };
                 match self {
-                    $($($messages::$variant(body) => $form::write(protocol, header, body, out),)*)*
+                    $($($messages::$variant(body) => $form::write(header, body, out),)*)*
                     $($($messages::$empty => seal(header, out, |_| {}),)*)?
-                    $($messages::$other(message) => message.encode(protocol, header, out),)?
                 }
             }
 
@@ -116,9 +90,6 @@ macro_rules! messages {
                 match header.kind {
                     $($(Kind::$variant => $form::read(header, body).map($messages::$variant),)*)*
                     $($(Kind::$empty => check_empty(header, body).map(|()| $messages::$empty),)*)?
-                    $(kind if kind.way() == Way::Lane => {
-                        Content::decode(header, body).map($messages::$other)
-                    })?
                     kind => Err(WireError::OutOfPlace { kind }),
                 }
             }
@@ -158,28 +129,21 @@ messages! {
     empty: EndWait
 }
 
-messages! {
-    Message or Peer {
-        fixed: Put PutReply Get GetReply;
-        packed: Failure Question Answer;
-    }
-}
-
 impl Content for Request {
-    fn encode(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
-        legacy::request_for(protocol, self).as_ref().unwrap_or(self).write(protocol, header, out)
+    fn encode(&self, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
+        self.write(header, out)
     }
 
     #[cfg_attr(not(feature = "node"), inline)]
     fn decode(header: &Header, body: &Bytes) -> Result<Self, WireError> {
-        Self::read(header, body).map(legacy::upgrade)
+        Self::read(header, body)
     }
 }
 
 impl Content for Response {
     #[cfg_attr(not(feature = "node"), inline)]
-    fn encode(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
-        self.write(protocol, header, out)
+    fn encode(&self, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
+        self.write(header, out)
     }
 
     fn decode(header: &Header, body: &Bytes) -> Result<Self, WireError> {
@@ -189,9 +153,8 @@ impl Content for Response {
 
 impl Content for PeerMessage {
     #[cfg_attr(not(feature = "node"), inline)]
-    fn encode(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
-        let older = legacy::peer_message_for(protocol, self);
-        older.as_ref().unwrap_or(self).write(protocol, header, out)
+    fn encode(&self, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
+        self.write(header, out)
     }
 
     #[cfg_attr(not(feature = "node"), inline)]
@@ -202,42 +165,39 @@ impl Content for PeerMessage {
 
 impl Content for Payload {
     #[cfg_attr(not(feature = "node"), inline)]
-    fn encode(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
+    fn encode(&self, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
         match self {
-            Payload::Request(request) => request.encode(protocol, header, out),
-            Payload::Response(response) => response.encode(protocol, header, out),
-            Payload::Peer(message) => message.encode(protocol, header, out),
-            // These have no older form. They are sent only after the ring has switched.
-            Payload::Wait(message) => message.write(protocol, header, out),
+            Payload::Request(request) => request.encode(header, out),
+            Payload::Response(response) => response.encode(header, out),
+            Payload::Peer(message) => message.encode(header, out),
+            Payload::Wait(message) => message.write(header, out),
             Payload::Relay(relay) => {
-                fixed::write(protocol, Header { kind: Kind::Relay, ..header }, relay, out)
+                fixed::write(Header { kind: Kind::Relay, ..header }, relay, out)
             }
             Payload::WriteBatch(batch) => {
-                fixed::write(protocol, Header { kind: Kind::WriteBatch, ..header }, batch, out)
+                fixed::write(Header { kind: Kind::WriteBatch, ..header }, batch, out)
             }
             Payload::Batched(message) => {
                 let header = Header { kind: message.kind(), ..header };
                 match message {
-                    BatchedMessage::Confirm(it) => fixed::write(protocol, header, it, out),
-                    BatchedMessage::Confirmed(it) => fixed::write(protocol, header, it, out),
-                    BatchedMessage::Commands(it) => fixed::write(protocol, header, it, out),
-                    BatchedMessage::Replies(it) => fixed::write(protocol, header, it, out),
+                    BatchedMessage::Confirm(it) => fixed::write(header, it, out),
+                    BatchedMessage::Confirmed(it) => fixed::write(header, it, out),
+                    BatchedMessage::Commands(it) => fixed::write(header, it, out),
+                    BatchedMessage::Replies(it) => fixed::write(header, it, out),
                 }
             }
             Payload::Copy(message) => {
-                packed::write(protocol, Header { kind: Kind::Copy, ..header }, message, out)
+                packed::write(Header { kind: Kind::Copy, ..header }, message, out)
             }
-            Payload::Time(time) => {
-                packed::write(protocol, Header { kind: Kind::Time, ..header }, time, out)
-            }
+            Payload::Time(time) => packed::write(Header { kind: Kind::Time, ..header }, time, out),
             Payload::Activity(message) => {
-                packed::write(protocol, Header { kind: Kind::Activity, ..header }, message, out)
+                packed::write(Header { kind: Kind::Activity, ..header }, message, out)
             }
             Payload::Publish(publish) => {
-                fixed::write(protocol, Header { kind: Kind::Publish, ..header }, publish, out)
+                fixed::write(Header { kind: Kind::Publish, ..header }, publish, out)
             }
             Payload::Relayed(relayed) => {
-                fixed::write(protocol, Header { kind: Kind::Relayed, ..header }, relayed, out)
+                fixed::write(Header { kind: Kind::Relayed, ..header }, relayed, out)
             }
         }
     }
@@ -279,30 +239,17 @@ impl Content for Payload {
     }
 }
 
-impl Content for Message {
-    #[cfg_attr(not(feature = "node"), inline)]
-    fn encode(&self, protocol: u16, header: Header, out: &mut Vec<u8>) -> Result<(), WireError> {
-        self.write(protocol, header, out)
-    }
-
-    #[cfg_attr(not(feature = "node"), inline)]
-    fn decode(header: &Header, body: &Bytes) -> Result<Self, WireError> {
-        Self::read(header, body)
-    }
-}
-
 /// Bodies with a fixed layout.
 mod fixed {
     use super::{Bytes, Header, WireError, seal};
     use crate::wire::body::{self, Body};
 
     pub(super) fn write<T: Body>(
-        protocol: u16,
         header: Header,
         body: &T,
         out: &mut Vec<u8>,
     ) -> Result<(), WireError> {
-        let flags = super::legacy::flags_for(protocol, body.flags());
+        let flags = body.flags();
         seal(Header { flags, ..header }, out, |out| body.put(out))
     }
 
@@ -322,7 +269,6 @@ mod packed {
     use crate::pack::pack_into;
 
     pub(super) fn write<T: Serialize>(
-        _protocol: u16,
         header: Header,
         body: &T,
         out: &mut Vec<u8>,
@@ -345,13 +291,12 @@ mod operation {
     use crate::wire::{FLAG_FORWARDED, Operation, Options};
 
     pub(super) fn write(
-        protocol: u16,
         header: Header,
         body: &Operation,
         out: &mut Vec<u8>,
     ) -> Result<(), WireError> {
         let flags = body.options.to_flags() | if body.forwarded { FLAG_FORWARDED } else { 0 };
-        packed::write(protocol, Header { flags, ..header }, body, out)
+        packed::write(Header { flags, ..header }, body, out)
     }
 
     #[cfg_attr(not(feature = "node"), inline)]
@@ -363,18 +308,17 @@ mod operation {
     }
 }
 
-/// Failures: MessagePack, whose fields depend on the receiver's protocol.
+/// Failures: MessagePack.
 mod failure {
     use super::{Bytes, Header, WireError, seal};
     use crate::wire::FailureReason;
 
     pub(super) fn write(
-        protocol: u16,
         header: Header,
         body: &FailureReason,
         out: &mut Vec<u8>,
     ) -> Result<(), WireError> {
-        seal(header, out, |out| body.put(protocol, out))
+        seal(header, out, |out| body.put(out))
     }
 
     pub(super) fn read(header: &Header, bytes: &Bytes) -> Result<FailureReason, WireError> {

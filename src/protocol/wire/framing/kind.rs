@@ -7,10 +7,10 @@ use crate::wire::{FLAG_LOCAL, Options, WireError};
 
 /// The flag of a request that a node has forwarded. Such a request is not forwarded again.
 pub const FLAG_FORWARDED: u8 = 1;
-/// The flag of a `Store` whose answer must name the live values that it did not cover. Since
-/// protocol 5, and for a `WriteBatch` since protocol 8.
+/// The flag of a `Store` or a `WriteBatch` whose answer must name the live values that it did not
+/// cover.
 pub const FLAG_OVERWRITES: u8 = 2;
-/// The flag of a `Fetch` whose answer lists large values without their bytes. Since protocol 7.
+/// The flag of a `Fetch` whose answer lists large values without their bytes.
 pub const FLAG_DIGEST: u8 = 16;
 
 /// Between which parties, and in which direction, a frame travels.
@@ -124,17 +124,17 @@ kinds! {
     Question = 21, Request, Asks, 0;
     /// The answer to a question.
     Answer = 22, Reply, Answers, 0;
-    /// Any other request about one key. Since protocol 7.
+    /// Any other request about one key.
     Operation = 23, Request, Brings, FLAG_FORWARDED | Options::FLAGS;
-    /// Lists or changes settings of the cluster. Since protocol 7.
+    /// Lists or changes settings of the cluster.
     Cluster = 24, Request, Asks, 0;
-    /// The bucket policies. Since protocol 7.
+    /// The bucket policies.
     Policies = 25, Reply, Answers, 0;
-    /// A plan, or the copies and zones. Since protocol 7.
+    /// A plan, or the copies and zones.
     ClusterAnswer = 26, Reply, Answers, 0;
     /// The results of commands on a counter or a collection.
     Results = 27, Reply, Answers, 0;
-    /// The answer to a watch. Since protocol 7.
+    /// The answer to a watch.
     Watched = 28, Reply, Answers, 0;
 
     /// Replicates a delta.
@@ -151,12 +151,11 @@ kinds! {
     Fetched = 37, Lane, Answers, 0;
     /// The fallback has made the hint durable.
     Kept = 38, Lane, Answers, 0;
-    /// The replica has made an overwrite durable, beside values that it did not cover. Since
-    /// protocol 5.
+    /// The replica has made an overwrite durable, beside values that it did not cover.
     StoredBeside = 39, Lane, Answers, 0;
-    /// Replicates a write, and asks the replica to pass it on within its zone. Since protocol 7.
+    /// Replicates a write, and asks the replica to pass it on within its zone.
     Relay = 40, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
-    /// A write that a relay has passed on. Since protocol 7.
+    /// A write that a relay has passed on.
     Relayed = 41, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
     /// The deltas of commands, for a replica or a fallback.
     WriteBatch = 42, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;
@@ -185,7 +184,7 @@ kinds! {
     ClosingWanted = 54, Lane, Asks, 0;
     /// A replica's dots of retired actor IDs.
     Closing = 55, Lane, Answers, 0;
-    /// Copies a large frame in pieces, or reports on a copy. Since protocol 10.
+    /// Copies a large frame in pieces, or reports on a copy.
     Copy = 56, Lane, Asks, 0;
 
     /// Asks for everything that a member has of a key, for `explain`.
@@ -196,28 +195,28 @@ kinds! {
     Count = 66, Lane, Asks, 0;
     /// A member's counts.
     Counted = 67, Lane, Answers, 0;
-    /// Asks a replica for its keys in a range of tokens. Since protocol 6.
+    /// Asks a replica for its keys in a range of tokens.
     List = 68, Lane, Asks, 0;
-    /// A replica's keys, with their dots. Since protocol 6.
+    /// A replica's keys, with their dots.
     Listed = 69, Lane, Answers, 0;
 
-    /// A message for the receiver's subscribers. It has no answer. Since protocol 7.
+    /// A message for the receiver's subscribers. It has no answer.
     Publish = 72, Lane, Asks, 0;
-    /// Asks a shard for the keys that it has changed. Since protocol 7.
+    /// Asks a shard for the keys that it has changed.
     ReadJournal = 73, Lane, Asks, 0;
-    /// The keys that a shard has changed. Since protocol 7.
+    /// The keys that a shard has changed.
     JournalPage = 74, Lane, Answers, 0;
-    /// Ends the wait of a watch or of a `ReadJournal`. It has no answer itself. Since protocol 7.
+    /// Ends the wait of a watch or of a `ReadJournal`. It has no answer itself.
     EndWait = 75, Lane, Asks, 0;
-    /// The sender's hybrid logical clock. It has no answer. Since protocol 8.
+    /// The sender's hybrid logical clock. It has no answer.
     Time = 76, Lane, Asks, 0;
-    /// Asks a member what its clients do, or tells that. Since protocol 8.
+    /// Asks a member what its clients do, or tells that.
     Activity = 77, Lane, Asks, 0;
 
     /// Decides and spreads the next ring: a [`crate::wire::control::ControlMessage`].
     Control = 80, Control, Brings, 0;
     /// A [`crate::wire::datagram::Datagram`] that travels over TCP. As a connection's first frame, and as
-    /// the answer to that, it is empty. Since protocol 9.
+    /// the answer to that, it is empty.
     Datagram = 81, Control, Brings, 0;
 }
 

@@ -1,4 +1,4 @@
-//! The request that deletes many keys at once, and its answer. Since protocol 9.
+//! The request that deletes many keys at once, and its answer.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -86,7 +86,7 @@ impl KeyQuery {
     }
 }
 
-/// What a member is asked for in one of the two steps of a sorted page. Since protocol 8.
+/// What a member is asked for in one of the two steps of a sorted page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Selection {
     /// The names that it has in a range, without their entries.

@@ -104,12 +104,11 @@ pub struct List {
     pub limit: u32,
     /// The target length of the answer, in bytes.
     pub bytes: u32,
-    /// Whether the clocks of slots without a wanted key may be left out. An earlier release ignores
-    /// this, and sends them.
+    /// Whether the clocks of slots without a wanted key may be left out.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_sparse: bool,
-    /// The time by which expiry is judged, in milliseconds since 1970. Without it, and in an
-    /// earlier release, the member uses its own clock.
+    /// The time by which expiry is judged, in milliseconds since 1970. Without it, the member
+    /// uses its own clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began_ms: Option<u64>,
     /// For a step of a sorted page, what is wanted in place of all keys of the tokens.
@@ -141,7 +140,7 @@ pub struct ListedSlot {
     /// The replica's clock of the slot.
     pub clock: DotSet,
     /// The listed values that have expired by the replica's wall clock and the renewals that it
-    /// knows. Since protocol 7; before the switch to it, such values are left out of the entries.
+    /// knows.
     pub expired: Vec<Dot>,
     /// The entries without their values, in the order of the list.
     pub keys: Vec<(Key, Entry<()>)>,

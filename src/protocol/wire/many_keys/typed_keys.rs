@@ -1,4 +1,4 @@
-//! Lists of keys that also tell what each key holds. The released [`KeyPage`] has no room for that.
+//! Lists of keys that also tell what each key holds. A [`KeyPage`] has only their names.
 
 use std::ops::BitOr;
 
@@ -74,7 +74,7 @@ pub struct KeyQuery {
     /// The maximum number of keys.
     pub limit: u32,
     /// Whether the keys are listed in order to delete them. The list then includes those whose last delete
-    /// has not reached a quorum. Earlier releases ignore this.
+    /// has not reached a quorum.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub for_deletion: bool,
     /// How long each round of the page waits for members, in milliseconds. With 0 the node decides.
@@ -110,7 +110,7 @@ pub struct TypedKeyPage {
 }
 
 impl TypedKeyPage {
-    /// The page from a node of an earlier release, whose cluster has only plain values.
+    /// The page whose keys all count as plain.
     pub fn of_plain(KeyPage { keys, next, missing }: KeyPage) -> Self {
         let keys = keys.into_iter().map(|info| TypedKey { info, types: KeyTypes::PLAIN });
         TypedKeyPage { keys: keys.collect(), next, missing }

@@ -1,5 +1,5 @@
 //! A write batch: all deltas that the commands of one request have made, for one key and its
-//! subkeys, or a plain write with its version. Since protocol 7.
+//! subkeys, or a plain write with its version.
 //!
 //! Invariant: every delta of a batch belongs to its key, to that key's history, or to the marks of its
 //! slot. In a serial bucket it may belong to any key. Not here: its bytes (`body`).
@@ -62,7 +62,7 @@ impl WriteBatch {
 
     /// A batch that writes nothing. Its acknowledgement shows that a replica has `needs` durably.
     pub fn barrier(key: Key, needs: DotSet) -> Self {
-        // The encoding requires a delta, and every release takes one without dots for a duplicate.
+        // The encoding requires a delta, and a replica takes one without dots for a duplicate.
         let nothing = Delta::renew(Renewals::NONE);
         WriteBatch::new(key.clone(), needs, vec![(key, nothing)])
     }

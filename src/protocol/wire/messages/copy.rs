@@ -1,4 +1,4 @@
-//! The messages that copy large frames in pieces, and that report on a copy. Since protocol 10.
+//! The messages that copy large frames in pieces, and that report on a copy.
 //!
 //! ```text
 //!   Offer   a frame is too large to be sent at once ─▶
@@ -62,8 +62,7 @@ pub enum OfferContent {
     Comparison,
 }
 
-/// How large the answer to an `Ask` should be. The body of that has no room for new fields, so this
-/// travels in the header's token, which earlier releases leave at 0 and do not read.
+/// How large the answer to an `Ask` should be. It travels in the token of the header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PageLimits {
     /// The target size of the page.
@@ -78,7 +77,7 @@ impl PageLimits {
         Token(wait.as_micros().min(u32::MAX.into()) as u64)
     }
 
-    /// That wait. Earlier releases repeat the token of the `Ask`, which is larger than any.
+    /// That wait. A token beyond 32 bits is no wait.
     pub fn wait_in(token: Token) -> Duration {
         Duration::from_micros(u32::try_from(token.0).map_or(0, u64::from))
     }
@@ -169,8 +168,7 @@ pub struct CopyProgress {
     pub lacks_sources: bool,
     /// Whether fallbacks are delivering a backlog of hints to it.
     pub receives_hints: bool,
-    /// Whether it may lack writes that no comparison has shown yet. Nodes up to release 0.1.3 do
-    /// not say.
+    /// Whether it may lack writes that no comparison has shown yet.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_be_behind: bool,
 }

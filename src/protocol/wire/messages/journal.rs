@@ -1,5 +1,5 @@
 //! What members send each other for requests that wait: the reads of journals, from which pages of
-//! the feed are made, and the end of a wait. Since protocol 7.
+//! the feed are made, and the end of a wait.
 //!
 //! A *journal* is a shard's list of the keys that it has recently changed. Not here: keeping one
 //! (`shard::core::journal`), and the cursor that holds the positions (`feed_positions`).

@@ -48,11 +48,11 @@ use serde::{Deserialize, Serialize};
 use crate::causality::{Dot, Value};
 use crate::key::Key;
 use crate::ring::{Epoch, Slot, Token};
-use crate::wire::{Answer, Failure, Level, PeerMessage, Question};
+use crate::wire::{Level, Payload};
 
 /// A message with the fields of its frame's header.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Frame<M = Message> {
+pub struct Frame<M = Payload> {
     /// The slot that the message is about. If there is no single one, a slot of the right shard.
     pub slot: Slot,
     /// An epoch, chosen by the message's [`EpochRule`](crate::wire::EpochRule).
@@ -70,77 +70,6 @@ impl<M> Frame<M> {
     pub fn map<N>(self, convert: impl FnOnce(M) -> N) -> Frame<N> {
         let Frame { slot, epoch, request, token, message } = self;
         Frame { slot, epoch, request, token, message: convert(message) }
-    }
-}
-
-/// The messages of the data plane up to protocol 6, as [`Request`](crate::wire::Request),
-/// [`Response`](crate::wire::Response) and [`PeerMessage`] in one enum.
-///
-/// Programs match on this type exhaustively, so it never gets another variant.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Message {
-    /// Writes or deletes one key.
-    Put(Put),
-    /// A put's outcome, unless it failed.
-    PutReply(PutReply),
-    /// Reads one key.
-    Get(Get),
-    /// A read's result.
-    GetReply(GetReply),
-    /// The request had no effect, and why.
-    Failure(Failure),
-    /// Asks about the cluster or a key's history, or changes the ring.
-    Question(Question),
-    /// The answer to a question.
-    Answer(Answer),
-
-    /// A message that only members send each other.
-    Peer(PeerMessage),
-}
-
-impl Message {
-    /// The key that the message is about, if it names one. The frame names the slot of that key.
-    pub fn key(&self) -> Option<&Key> {
-        match self {
-            Message::Put(put) => Some(&put.key),
-            Message::Get(get) => Some(&get.key),
-            Message::Peer(message) => message.key(),
-            Message::PutReply(_)
-            | Message::GetReply(_)
-            | Message::Failure(_)
-            | Message::Question(_)
-            | Message::Answer(_) => None,
-        }
-    }
-
-    /// Whether the message belongs to anti-entropy.
-    pub fn is_sync(&self) -> bool {
-        self.as_peer().is_some_and(PeerMessage::is_sync)
-    }
-
-    /// Whether a congested lane may drop the message: see
-    /// [`LaneSpec::is_bulk`](crate::wire::LaneSpec::is_bulk).
-    pub fn is_bulk(&self) -> bool {
-        self.as_peer().is_some_and(PeerMessage::is_bulk)
-    }
-
-    fn as_peer(&self) -> Option<&PeerMessage> {
-        match self {
-            Message::Peer(message) => Some(message),
-            Message::Put(_)
-            | Message::PutReply(_)
-            | Message::Get(_)
-            | Message::GetReply(_)
-            | Message::Failure(_)
-            | Message::Question(_)
-            | Message::Answer(_) => None,
-        }
-    }
-}
-
-impl From<PeerMessage> for Message {
-    fn from(message: PeerMessage) -> Self {
-        Message::Peer(message)
     }
 }
 

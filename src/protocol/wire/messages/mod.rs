@@ -9,4 +9,5 @@ pub(super) mod payload;
 pub(super) mod peer;
 pub(super) mod relay;
 pub(super) mod resolve;
+mod shard_problems;
 pub(super) mod table;

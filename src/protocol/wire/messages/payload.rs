@@ -1,16 +1,12 @@
 //! What frames carry, by direction: requests, responses, and the traffic between members.
 //!
-//! Nodes work with these types. The released [`Message`] holds the same bodies but cannot get new
-//! variants, so it is converted at the public methods of the client.
-//!
 //! Invariant: these enums are exhaustive, so that the compiler finds every place that must handle a
 //! new variant. Not here: the properties of each variant (`table`), and its bytes (`codec`).
 
 use crate::wire::{
-    Action, Answer, BatchedMessage, ClusterAnswer, ClusterRequest, CopyMessage, Failure,
-    FailureReason, Get, GetReply, Kind, Message, Operation, Options, PeerMessage, PolicyList,
-    Publish, Put, PutReply, Question, Read, Relay, Relayed, Results, Time, WAIT_MS_MAX,
-    WaitMessage, Watched, WireError, Write, WriteBatch, legacy,
+    Action, Answer, BatchedMessage, ClusterAnswer, ClusterRequest, CopyMessage, FailureReason, Get,
+    GetReply, Kind, Operation, Options, PeerMessage, PolicyList, Publish, Put, PutReply, Question,
+    Read, Relay, Relayed, Results, Time, WAIT_MS_MAX, WaitMessage, Watched, Write, WriteBatch,
 };
 
 /// What a client asks of a node, or what a node forwards to a replica.
@@ -230,41 +226,5 @@ impl From<CopyMessage> for Payload {
 impl From<WaitMessage> for Payload {
     fn from(message: WaitMessage) -> Self {
         Payload::Wait(message)
-    }
-}
-
-impl TryFrom<Message> for Request {
-    type Error = WireError;
-
-    fn try_from(message: Message) -> Result<Self, WireError> {
-        match message {
-            Message::Put(put) => Ok(Request::Put(legacy::unfold_ttl(put.into()))),
-            Message::Get(get) => Ok(get.into()),
-            Message::Question(question) => Ok(Request::Question(question)),
-            Message::PutReply(_)
-            | Message::GetReply(_)
-            | Message::Answer(_)
-            | Message::Failure(_)
-            | Message::Peer(_) => Err(WireError::OutOfPlace { kind: message.kind() }),
-        }
-    }
-}
-
-impl From<Response> for Message {
-    fn from(response: Response) -> Self {
-        match response {
-            Response::PutReply(reply) => Message::PutReply(reply),
-            Response::GetReply(reply) => Message::GetReply(reply),
-            Response::Answer(answer) => Message::Answer(answer),
-            // No `Message` asks for this, so only a faulty node sends it in reply to one.
-            Response::Policies(_)
-            | Response::ClusterAnswer(_)
-            | Response::Results(_)
-            | Response::Watched(_) => {
-                let problem = WireError::OutOfPlace { kind: response.kind() }.to_string();
-                Message::Failure(Failure::from(&FailureReason::MalformedFrame { problem }))
-            }
-            Response::Failure(reason) => Message::Failure(Failure::from(&reason)),
-        }
     }
 }

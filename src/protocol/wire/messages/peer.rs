@@ -81,7 +81,7 @@ pub struct Store {
     /// values that it did not cover.
     pub overwrites: bool,
     /// Whether the answer is for a quorum of the receiver's zone. A replica that is catching up
-    /// may count for that and not for a cluster-wide one, or the reverse. Since protocol 7.
+    /// may count for that and not for a cluster-wide one, or the reverse.
     pub local: bool,
 }
 
@@ -144,7 +144,7 @@ pub struct Fetch {
     /// Whether the answer is for a quorum of the receiver's zone, as in [`Store::local`].
     pub local: bool,
     /// Whether large values are listed without their bytes, because the requester is in another
-    /// zone and can probably get them nearby. Since protocol 7.
+    /// zone and can probably get them nearby.
     pub digest: bool,
 }
 
@@ -155,7 +155,7 @@ pub struct Fetched {
     /// Whether the replica is catching up because it is new or has lost durable data. Its answer
     /// then counts for no read.
     pub recovering: bool,
-    /// Whether the key has members, increments or a TTL record there. Since protocol 7.
+    /// Whether the key has members, increments or a TTL record there.
     pub has_subkeys: bool,
     /// The slot's clock at the replica.
     pub clock: DotSet,
@@ -342,7 +342,7 @@ pub struct Counted {
     /// Whether the list was cut at the limit.
     pub more: bool,
     /// Slots in which the member knows that it missed writes, and has not pulled them yet. With a
-    /// list of siblings it is at least 1 if the member may have. Since protocol 5.
+    /// list of siblings it is at least 1 if the member may have.
     pub behind: u64,
 }
 

@@ -20,7 +20,7 @@ pub const RECIPIENTS_MAX: usize = COPIES_MAX as usize;
 /// The length of an encoded [`Recipient`].
 const RECIPIENT_BYTES: usize = 10;
 
-/// A client's write that the receiver applies, and passes on to other members. Since protocol 7.
+/// A client's write that the receiver applies, and passes on to other members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Relay {
     /// The members that get the write from the receiver: from 1 to [`RECIPIENTS_MAX`].
@@ -39,7 +39,7 @@ pub struct Recipient {
 }
 
 /// A client's write that a relay has passed on. The receiver handles it as a [`Store`] from the
-/// coordinator. Since protocol 7.
+/// coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Relayed {
     /// The member that gets the answer.

@@ -15,13 +15,12 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::causality::DotSet;
-use crate::key::{Key, is_serial_bucket};
-use crate::ring::Feature;
+use crate::key::Key;
 use crate::ring::steps::SettingChange;
 use crate::wire::{
-    Action, Answer, Basis, ChangeSet, ClusterAnswer, ClusterRequest, Command, FeedCursor, Get,
-    Kind, Level, Operation, Options, Outcome, PROTOCOL_KEYS, PROTOCOL_TTLS, Payload, PeerMessage,
-    Put, Question, Read, Relay, Relayed, Request, Response, StoreReason, Write,
+    Action, Answer, Basis, ChangeSet, ClusterAnswer, ClusterRequest, FeedCursor, Get, Kind, Level,
+    Operation, Options, Outcome, Payload, PeerMessage, Put, Question, Read, Relay, Relayed,
+    Request, Response, StoreReason, Write,
 };
 
 /// The properties of a client's request.
@@ -148,17 +147,6 @@ impl MetricLabel {
     ];
 }
 
-/// What a request needs that earlier releases lack.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Requirement {
-    /// The oldest protocol whose nodes handle the request correctly.
-    pub protocol: u16,
-    /// The feature that the ring must have switched on, if every member takes part.
-    pub feature: Option<Feature>,
-    /// What an older node cannot do, as it follows "cannot" in an error message.
-    pub ability: &'static str,
-}
-
 impl Request {
     /// The properties of this request.
     #[inline]
@@ -183,176 +171,14 @@ impl Request {
         }
     }
 
-    fn names_serial_bucket(&self) -> bool {
-        if let Some(keyed) = self.keyed() {
-            return keyed.key.is_serial();
-        }
-        match (self.spec().scope, self) {
-            (Scope::Bucket(bucket), _) => is_serial_bucket(bucket),
-            (
-                _,
-                Request::Cluster(ClusterRequest::Change(
-                    SettingChange::SetPolicy { pattern, .. }
-                    | SettingChange::UnsetPolicy { pattern },
-                )),
-            ) => is_serial_bucket(pattern.as_str()),
-            (Scope::Key(_) | Scope::AllBuckets | Scope::Cluster, _) => false,
-        }
-    }
-
-    /// What the request does that needs [`Feature::RedisSettings`], if anything.
-    fn use_of_redis_settings(&self) -> Option<&'static str> {
+    /// Whether the request is a serial operation, which needs a majority whatever its options are.
+    pub fn is_serial(&self) -> bool {
         match self {
             Request::Operation(operation) => match &operation.action {
-                Action::Commands(commands) => {
-                    let is_new = |it: &Command| {
-                        matches!(it, Command::Append { .. } | Command::Fields { .. })
-                    };
-                    commands.commands.iter().any(is_new).then_some("run this command")
-                }
-                Action::Renew(_) | Action::Watch(_) => None,
+                Action::Commands(commands) => commands.is_serial,
+                Action::Renew(_) | Action::Watch(_) => false,
             },
-            Request::Cluster(ClusterRequest::Change(change)) => match change {
-                SettingChange::MapDatabase { .. } => Some("map a database to a bucket"),
-                SettingChange::SetPolicy { policy, .. } if policy.events.is_none() => None,
-                SettingChange::SetPolicy { .. } | SettingChange::Events { .. } => {
-                    Some("send keyspace notifications")
-                }
-                SettingChange::UnsetPolicy { .. }
-                | SettingChange::CopyRate(_)
-                | SettingChange::Copies(_) => None,
-            },
-            Request::Get(_) | Request::Put(_) | Request::Question(_) | Request::Cluster(_) => None,
-        }
-    }
-
-    /// What this request needs of nodes, unless every release can serve it.
-    pub fn requirement(&self) -> Option<Requirement> {
-        let protocol = |protocol, ability| Requirement { protocol, feature: None, ability };
-        let switch = |feature: Feature, ability| Requirement {
-            protocol: feature.protocol(),
-            feature: Some(feature),
-            ability,
-        };
-        // This comes first, because it needs the newest protocol, whatever the bucket is.
-        if let Some(ability) = self.use_of_redis_settings() {
-            return Some(switch(Feature::RedisSettings, ability));
-        }
-        if self.names_serial_bucket() {
-            return Some(switch(Feature::Transactions, "keep serial buckets"));
-        }
-        // An older node closes the connection when it meets the flag of an option.
-        if self.options().is_local_or_available() {
-            return Some(switch(Feature::RequestOptions, "serve local or available requests"));
-        }
-        match self {
-            Request::Get(_) => None,
-            // An older node would store the value and show it for ever.
-            Request::Put(write) => {
-                write.ttl.map(|_| protocol(PROTOCOL_TTLS, "delete expired values"))
-            }
-            Request::Operation(operation) => match &operation.action {
-                Action::Commands(commands) if commands.history().is_some() => {
-                    Some(switch(Feature::History, "read or change the history of a key"))
-                }
-                Action::Commands(commands)
-                    if commands.commands.iter().any(Command::is_since_transactions) =>
-                {
-                    Some(switch(Feature::Transactions, "run this command"))
-                }
-                Action::Commands(commands) if commands.is_serial => {
-                    Some(switch(Feature::Serial, "run conditional writes and serial reads"))
-                }
-                Action::Watch(_) => Some(switch(Feature::Serial, "watch a key")),
-                Action::Renew(_) => Some(switch(Feature::Renewals, "renew a TTL")),
-                Action::Commands(commands) if commands.is_transaction => {
-                    Some(switch(Feature::Types, "run transactions"))
-                }
-                Action::Commands(commands)
-                    if commands
-                        .commands
-                        .iter()
-                        .any(|it| matches!(it, Command::Snapshot { .. })) =>
-                {
-                    Some(switch(Feature::Types, "rename a key"))
-                }
-                Action::Commands(_) => {
-                    Some(switch(Feature::Types, "run commands on counters and collections"))
-                }
-            },
-            Request::Cluster(ClusterRequest::Policies) => {
-                Some(protocol(Feature::RequestOptions.protocol(), "list bucket policies"))
-            }
-            Request::Cluster(ClusterRequest::Plan(_)) => {
-                Some(protocol(Feature::Copies.protocol(), "plan a change of copies"))
-            }
-            Request::Cluster(ClusterRequest::Keys(_)) => {
-                Some(protocol(Feature::Types.protocol(), "list keys with their types"))
-            }
-            Request::Cluster(ClusterRequest::SortedKeys { bounds, .. }) if bounds.has_history => {
-                Some(switch(Feature::History, "list the keys that have a history"))
-            }
-            Request::Cluster(ClusterRequest::SortedKeys { .. }) => {
-                Some(switch(Feature::SortedKeys, "list keys in byte order"))
-            }
-            Request::Cluster(ClusterRequest::KeyCache) => {
-                Some(protocol(Feature::SortedKeys.protocol(), "show its key cache"))
-            }
-            Request::Cluster(ClusterRequest::HistoryBytes) => {
-                Some(protocol(Feature::History.protocol(), "show the size of its history"))
-            }
-            Request::Cluster(ClusterRequest::Change(SettingChange::CopyRate(_))) => {
-                Some(switch(Feature::Copying, "limit the copy rate"))
-            }
-            Request::Cluster(ClusterRequest::EarliestClock) => {
-                Some(protocol(Feature::Handover.protocol(), "tell the time of the slowest clock"))
-            }
-            Request::Cluster(ClusterRequest::Delete(_)) => {
-                Some(protocol(Feature::Confirmations.protocol(), "delete many keys at once"))
-            }
-            Request::Cluster(ClusterRequest::RedisSettings) => {
-                Some(protocol(Feature::RedisSettings.protocol(), "list the mapped databases"))
-            }
-            Request::Cluster(ClusterRequest::Change(
-                SettingChange::MapDatabase { .. } | SettingChange::Events { .. },
-            )) => unreachable!("they use the settings of the Redis front"),
-            Request::Cluster(ClusterRequest::Activity(query)) => {
-                Some(switch(query.feature(), "show what the clients of all nodes do"))
-            }
-            Request::Cluster(ClusterRequest::Changes(_)) => {
-                Some(switch(Feature::Serial, "report the changes of keys"))
-            }
-            Request::Cluster(ClusterRequest::Placement) => {
-                Some(protocol(Feature::Copies.protocol(), "show the copies by zone"))
-            }
-            Request::Cluster(ClusterRequest::Change(SettingChange::SetPolicy {
-                policy, ..
-            })) if policy.history_ms.is_some() => {
-                Some(switch(Feature::History, "keep the history of a bucket"))
-            }
-            Request::Cluster(ClusterRequest::Change(SettingChange::SetPolicy {
-                policy, ..
-            })) if !policy.coordinator.is_preferred() => {
-                Some(switch(Feature::Coordinator, "store the coordinator of a bucket"))
-            }
-            Request::Cluster(ClusterRequest::Change(
-                SettingChange::SetPolicy { .. } | SettingChange::UnsetPolicy { .. },
-            )) => Some(switch(Feature::RequestOptions, "store bucket policies")),
-            Request::Cluster(
-                ClusterRequest::Change(SettingChange::Copies(_)) | ClusterRequest::Apply { .. },
-            ) => Some(switch(Feature::Copies, "change the number of copies")),
-            Request::Question(question) => match question {
-                Question::Keys { .. } => Some(protocol(PROTOCOL_KEYS, "list keys")),
-                Question::Explain { .. }
-                | Question::Siblings { .. }
-                | Question::Status
-                | Question::Members
-                | Question::Ring
-                | Question::Doctor
-                | Question::Plan { .. }
-                | Question::Change { .. }
-                | Question::Force { .. } => None,
-            },
+            Request::Get(_) | Request::Put(_) | Request::Question(_) | Request::Cluster(_) => false,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A message of a Redis client or a keyspace notification, on its way to subscribers. Since protocol 7.
+//! A message of a Redis client or a keyspace notification, on its way to subscribers.
 //!
 //! Invariant: only the publisher's node sends it, once to each member, and nothing answers it. Not
 //! here: its bytes (`body`).
@@ -17,8 +17,7 @@ pub struct Publish {
     /// connections use other buckets.
     pub crosses_buckets: bool,
     /// Set for a keyspace notification, which reaches every subscriber that may read its bucket. If
-    /// several nodes may report the event, all give it the same number, and otherwise that is 0. Since
-    /// protocol 9.
+    /// several nodes may report the event, all give it the same number, and otherwise that is 0.
     pub event_id: Option<u64>,
     /// The channel.
     pub channel: Bytes,

@@ -1,13 +1,11 @@
 //! Operations: all requests about one key other than plain reads and writes.
 //!
-//! [`Message`](crate::wire::Message) is released and cannot grow, so a new request about a key is a
-//! variant of [`Action`], and a new option is a field of [`Operation`]. Operations travel as
-//! MessagePack with named fields, in frames of the kind
+//! A new request about a key is a variant of [`Action`], and a new option is a field of [`Operation`].
+//! Operations travel as MessagePack with named fields, in frames of the kind
 //! [`Kind::Operation`](crate::wire::Kind::Operation).
 //!
-//! Invariant: a node skips fields that it does not know, so an operation is only sent to nodes that
-//! speak the protocol of its [`Requirement`](crate::wire::Requirement). Not here: what an operation does
-//! (`shard`).
+//! Invariant: a node skips fields that it does not know, so a new one is sent only to nodes that speak
+//! its protocol. Not here: what an operation does (`shard`).
 
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +13,7 @@ use crate::fields::Malformed;
 use crate::key::Key;
 use crate::wire::{Basis, Commands, Level, Options, Put, Renew, Watch};
 
-/// A request about one key that is not a plain read or write. Since protocol 7.
+/// A request about one key that is not a plain read or write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Operation {
@@ -37,8 +35,7 @@ pub struct Operation {
     /// What is done with the key.
     pub action: Action,
     /// Whether the bucket's policy supplies the read level, although the client has named the write
-    /// level. [`Options::by_policy`] stands for both levels, so an older node, which skips this
-    /// field, keeps the named one.
+    /// level. [`Options::by_policy`] stands for both levels.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_by_policy: bool,
     /// Like `read_by_policy`, for the write level and `strict`.

@@ -1,21 +1,18 @@
 //! The options of a request about a key, which say how its level is met.
 //!
-//! They travel as flags of the frame's header, so the bodies of requests stay as they are.
-//!
-//! Invariant: a local or available request is sent only to nodes that speak the protocol of its
-//! [`Requirement`](crate::wire::Requirement). Not here: what the options do (`shard`).
+//! They travel as flags of the frame's header. Not here: what the options do (`shard`).
 
 use crate::ring::Scope;
 
-/// The flag of [`Options::local`]. Since protocol 7.
+/// The flag of [`Options::local`].
 pub const FLAG_LOCAL: u8 = 4;
-/// The flag of [`Options::available`]. Since protocol 7.
+/// The flag of [`Options::available`].
 pub const FLAG_AVAILABLE: u8 = 8;
-/// The flag of [`Options::routed`]. Since protocol 8.
+/// The flag of [`Options::routed`].
 pub const FLAG_ROUTED: u8 = 32;
-/// The flag of [`Options::by_policy`]. Since protocol 7.
+/// The flag of [`Options::by_policy`].
 pub const FLAG_BY_POLICY: u8 = 64;
-/// The flag of [`Options::no_default_ttl`]. Since protocol 7.
+/// The flag of [`Options::no_default_ttl`].
 pub const FLAG_NO_DEFAULT_TTL: u8 = 128;
 
 /// How a read, a write or an operation meets its level.

@@ -1,5 +1,4 @@
-//! Reads as nodes and clients handle them: a [`Get`], and the fields that it cannot get because it
-//! is released.
+//! Reads as nodes and clients handle them: a [`Get`] with its options.
 //!
 //! Not here: the bytes of a read (`body`).
 
@@ -8,7 +7,7 @@ use crate::wire::{Get, Options};
 /// A read of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Read {
-    /// The fields that every release knows.
+    /// The key, the level and the floor.
     pub get: Get,
     /// How the level is met.
     pub options: Options,

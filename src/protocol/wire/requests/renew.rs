@@ -1,7 +1,7 @@
 //! Renewals: requests that change the TTL of a key's values.
 //!
 //! A renewal travels as an [`Operation`](crate::wire::Operation). Not here: what is written
-//! (`shard::expiry::renew`), and the old encoding of the request (`legacy`).
+//! (`shard::expiry::renew`).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

@@ -108,7 +108,7 @@ pub struct ShownValue {
     pub written_at: u64,
     /// When it expires, in milliseconds since 1970.
     pub expires_at: Option<u64>,
-    /// Whether it only reads like a lease. Since protocol 9.
+    /// Whether it only reads like a lease.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub imitates_lease: bool,
 }

@@ -33,7 +33,7 @@ pub struct Watch {
     pub wait_ms: u32,
     /// Whether the values of the answer have their bytes.
     pub bytes: bool,
-    /// What a blocked pop waits for, in place of a version. Since protocol 8.
+    /// What a blocked pop waits for, in place of a version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked: Option<Box<Blocked>>,
 }

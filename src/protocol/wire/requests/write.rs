@@ -1,19 +1,17 @@
-//! Writes as nodes and clients handle them: a [`Put`], and the fields that it cannot get because it
-//! is released.
+//! Writes as nodes and clients handle them: a [`Put`] with its TTL and its options.
 //!
-//! Invariant: a write that [`Write::check`] accepts can be sent to a node of any release. Not here:
-//! the bytes of a write (`body`), its encoding for earlier releases (`legacy`), and when a value is
-//! removed (`shard`).
+//! Invariant: the name and the TTL of a write that [`Write::check`] accepts are read back from the
+//! stored value unchanged. Not here: the bytes of a write (`body`), and when a value is removed (`shard`).
 
 use thiserror::Error;
 
-use crate::causality::legacy_ttl;
+use crate::causality::stored_ttl;
 use crate::wire::{NAME_BYTES_MAX, Options, Put};
 
 /// A write or delete of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
-    /// The fields that every release knows.
+    /// The key, the value, and what it replaces.
     pub put: Put,
     /// When the value expires. With `None` it stays until another write replaces it.
     pub ttl: Option<Ttl>,
@@ -28,7 +26,7 @@ pub struct Ttl {
     /// How long the value lives, in milliseconds from the moment when its coordinator accepts it.
     pub ms: u64,
     /// The deadline in milliseconds since 1970, if the client has named one. It takes precedence
-    /// over `ms`, which is then only for coordinators of earlier releases.
+    /// over `ms`.
     pub deadline: Option<u64>,
 }
 
@@ -38,6 +36,9 @@ pub enum BadWriter {
     /// The TTL is zero, so the value would never exist.
     #[error("a value must live for at least 1 millisecond")]
     NoLifetime,
+    /// The name ends in a zero byte, `+` and digits, which is how a stored value holds its TTL.
+    #[error("the writer's name must not contain a zero byte")]
+    ZeroByte,
     /// The name is too long.
     #[error("the writer's name has {len} bytes, and the limit is {most}")]
     LongName {
@@ -94,9 +95,13 @@ impl From<Put> for Write {
 }
 
 /// [`Write::check`] for a write that has not been decoded.
+#[inline]
 pub(in crate::wire) fn check(writer: &str, ttl: Option<Ttl>) -> Result<(), BadWriter> {
     if ttl.is_some_and(|ttl| ttl.ms == 0) {
         return Err(BadWriter::NoLifetime);
+    }
+    if stored_ttl::split(writer).1.is_some() {
+        return Err(BadWriter::ZeroByte);
     }
     let most = name_bytes_max(ttl);
     if writer.len() > most {
@@ -105,10 +110,11 @@ pub(in crate::wire) fn check(writer: &str, ttl: Option<Ttl>) -> Result<(), BadWr
     Ok(())
 }
 
-/// The longest writer's name beside this TTL. Earlier releases get both as one text, and close a
-/// connection on which that text is longer than [`NAME_BYTES_MAX`].
+/// The longest writer's name beside this TTL. Both are stored as one text of at most
+/// [`NAME_BYTES_MAX`] bytes.
+#[inline]
 pub(in crate::wire) fn name_bytes_max(ttl: Option<Ttl>) -> usize {
-    NAME_BYTES_MAX - ttl.map_or(0, |ttl| legacy_ttl::suffix_len(ttl.ms))
+    NAME_BYTES_MAX - ttl.map_or(0, |ttl| stored_ttl::suffix_len(ttl.ms))
 }
 
 #[cfg(test)]
@@ -121,6 +127,12 @@ mod tests {
         assert_eq!([1_000, 1_700, 400].map(|stamp| stamp + ttl.ms_from(stamp)), [5_000; 3]);
         assert_eq!((ttl.ms, ttl.ms_from(9_000)), (4_000, 1));
         assert_eq!(Ttl::of_ms(70).ms_from(9_000), 70);
+    }
+
+    #[test]
+    fn a_name_that_would_be_read_back_as_a_ttl_is_refused() {
+        assert_eq!(check("ann\0+90", None), Err(BadWriter::ZeroByte));
+        assert_eq!((check("ann+90", None), check("ann90", None)), (Ok(()), Ok(())));
     }
 
     #[test]

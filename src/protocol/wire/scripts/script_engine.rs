@@ -29,9 +29,8 @@ pub struct ScriptInvocation<'a> {
     pub script: &'a Script,
     /// The key that the script was sent to.
     pub key: &'a Key,
-    /// The keys of a [`Command::Eval`]. A [`Command::Script`] has none, and its sender could not
-    /// publish messages.
-    pub keys: Option<&'a [Bytes]>,
+    /// Its `KEYS`.
+    pub keys: &'a [Bytes],
     /// The time, in milliseconds since 1970.
     pub now_ms: u64,
 }

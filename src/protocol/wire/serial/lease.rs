@@ -85,7 +85,7 @@ impl StoredLease {
     }
 
     /// Whether an acquisition can have written these bytes, as opposed to a text like `lease 12 24 months`.
-    /// Its ID is a random 64-bit number. Up to release 0.1.1 it was 0 for a Redis client.
+    /// Its ID is a random 64-bit number. In data of format 5 or older, that of a Redis client is 0.
     pub fn is_genuine(bytes: &[u8], expires: bool) -> bool {
         Self::decode(bytes).is_some_and(|it| {
             (it.id > u64::from(u32::MAX) || it.id == 0 && expires) && it.encode() == bytes

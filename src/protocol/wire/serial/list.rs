@@ -1,4 +1,4 @@
-//! The commands on lists, which only serial buckets have. Since protocol 8.
+//! The commands on lists, which only serial buckets have.
 //!
 //! Indexes count from 0 at the left end, and negative ones from -1 at the right end. Not here: how a
 //! list is stored (`types::list`), and running the commands (`shard::execution`).

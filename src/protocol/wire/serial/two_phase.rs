@@ -185,8 +185,7 @@ impl Command {
     fn can_be_prepared(&self) -> bool {
         !matches!(
             self,
-            Command::Script(_)
-                | Command::Eval { .. }
+            Command::Eval { .. }
                 | Command::Pop { data_type: DataType::Set, .. }
                 | Command::Lease(_)
                 | Command::History(_)

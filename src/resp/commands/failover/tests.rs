@@ -336,11 +336,11 @@ fn the_number_of_patterns_is_limited() {
 }
 
 #[test]
-fn nothing_is_published_while_members_may_be_of_an_older_release() {
+fn nothing_is_published_before_the_node_has_a_ring() {
     let mut starting = session(None);
     assert!(ask(&mut starting, "PUBLISH news x").starts_with("-LOADING "));
-    let old = Ring { protocol: ring::PROTOCOL_UNSWITCHED, ..ring("aaa", 3) };
-    let mut session = session(Some(seen(&old, 1, &[])));
+    let first = ring("aaa", 3);
+    let mut session = session(Some(seen(&first, 1, &[])));
     let view = |ring| ring::View {
         me: MemberNumber(1),
         ring: Arc::new(ring),
@@ -352,10 +352,7 @@ fn nothing_is_published_while_members_may_be_of_an_older_release() {
         silent: Vec::new(),
         peers: Default::default(),
     };
-    session.set_view(Some(&view(old.clone())));
-    assert!(ask(&mut session, "PUBLISH news x").starts_with("-ERR the cluster has not switched"));
-    assert_eq!(session.take_published(), []);
-    session.set_view(Some(&view(old.with_all_features())));
+    session.set_view(Some(&view(first)));
     assert_eq!(ask(&mut session, "PUBLISH news x"), ":0");
     assert_eq!(session.take_published().len(), 1);
 }

@@ -221,7 +221,7 @@ pub fn levels(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         ("local", write.local || applies && policy.local),
         ("available", write.available || applies && policy.available),
     ];
-    // Options that are off are left out, so that the released reply keeps its length.
+    // Options that are off are left out.
     let options = options.into_iter().filter(|(_, on)| *on).map(|(name, on)| (name, shown(on)));
     Ok(Step::Done(marked(levels.into_iter().chain(options), false)))
 }

@@ -10,7 +10,6 @@ use std::sync::atomic::AtomicUsize;
 
 use self::sockets::HttpSockets;
 use crate::server::data::config::NodeConfig;
-use crate::server::data::options::NodeOptions;
 use crate::server::metrics::timings::Timings;
 use crate::server::network::http_client::HttpClient;
 
@@ -37,10 +36,10 @@ pub(in crate::server) struct HttpState {
 
 impl HttpState {
     /// The initial state for a node with this configuration.
-    pub(in crate::server) fn of(config: &NodeConfig, options: &NodeOptions) -> Self {
+    pub(in crate::server) fn of(config: &NodeConfig) -> Self {
         HttpState {
             names: config.hosts.clone(),
-            has_console: !options.no_console,
+            has_console: !config.no_console,
             data: config.data.clone(),
             disk_probes: Arc::default(),
             waiting: Arc::default(),

@@ -11,7 +11,7 @@ use super::{Sample, framed};
 use crate::Spoken;
 
 fn sample(message: BatchedMessage, fields: &[(&'static str, usize)]) -> Sample {
-    Sample { spoken: Spoken::Payload(framed(Payload::Batched(message))), fields: fields.to_vec() }
+    Sample { spoken: Spoken::of(framed(Payload::Batched(message))), fields: fields.to_vec() }
 }
 
 fn slot() -> Slot {

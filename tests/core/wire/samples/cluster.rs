@@ -20,10 +20,10 @@ pub(super) fn with_policy(kind: Kind) -> Sample {
     (policy.strict, policy.local, policy.available, policy.ttl_ms) = (true, true, true, Some(900));
     let spoken = if kind == Kind::Cluster {
         let change = ClusterRequest::Change(SettingChange::SetPolicy { pattern, policy });
-        Spoken::Request(frame.map(|_| Request::Cluster(change)))
+        Spoken::of(frame.map(|_| Request::Cluster(change)))
     } else {
         let list = PolicyList { policies: vec![(pattern, policy)] };
-        Spoken::Response(frame.map(|_| Response::Policies(list)))
+        Spoken::of(frame.map(|_| Response::Policies(list)))
     };
     Sample { spoken, fields: Vec::new() }
 }
@@ -40,7 +40,7 @@ pub(super) fn placement() -> Sample {
         "zone_changes": [{"name": "dee", "id": "d", "from": "east", "to": "west"}],
     }});
     let answer = Response::ClusterAnswer(serde_json::from_value(answer).expect("an answer"));
-    Sample { spoken: Spoken::Response(frame.map(|_| answer)), fields: Vec::new() }
+    Sample { spoken: Spoken::of(frame.map(|_| answer)), fields: Vec::new() }
 }
 
 /// A vote for the second ring of a cluster of one.

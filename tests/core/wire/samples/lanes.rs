@@ -25,7 +25,7 @@ pub(super) fn relay_sample(kind: Kind) -> Sample {
         (Payload::Relayed(relayed), vec![("coordinator", 2), ("its epoch", 4)])
     };
     fields.extend([("reason: write", 1), ("key", KEY), ("delta", DELTA)]);
-    Sample { spoken: Spoken::Payload(framed(message)), fields }
+    Sample { spoken: Spoken::of(framed(message)), fields }
 }
 
 pub(super) fn lane_sample(kind: Kind) -> Sample {
@@ -34,7 +34,7 @@ pub(super) fn lane_sample(kind: Kind) -> Sample {
     const CLOCK: usize = 2 + 11 + 11;
     match kind {
         Kind::Store => message_sample(
-            Message::Peer(PeerMessage::Store(Store {
+            Payload::Peer(PeerMessage::Store(Store {
                 key: key(),
                 delta: delta(),
                 reason: StoreReason::Repair,
@@ -44,24 +44,24 @@ pub(super) fn lane_sample(kind: Kind) -> Sample {
             &[("reason: repair", 1), ("key", KEY), ("delta", DELTA)],
         ),
         Kind::KeepHint => message_sample(
-            Message::Peer(PeerMessage::KeepHint(KeepHint {
+            Payload::Peer(PeerMessage::KeepHint(KeepHint {
                 owed_to: MemberNumber(3),
                 key: key(),
                 delta: delta(),
             })),
             &[("owed_to", 2), ("key", KEY), ("delta", DELTA)],
         ),
-        Kind::Stored => message_sample(Message::Peer(PeerMessage::Stored), &[("", 0)]),
+        Kind::Stored => message_sample(Payload::Peer(PeerMessage::Stored), &[("", 0)]),
         Kind::StoredBeside => {
-            message_sample(Message::Peer(PeerMessage::StoredBeside(clock)), &[("uncovered", CLOCK)])
+            message_sample(Payload::Peer(PeerMessage::StoredBeside(clock)), &[("uncovered", CLOCK)])
         }
-        Kind::Kept => message_sample(Message::Peer(PeerMessage::Kept), &[("", 0)]),
+        Kind::Kept => message_sample(Payload::Peer(PeerMessage::Kept), &[("", 0)]),
         Kind::Declined => message_sample(
-            Message::Peer(PeerMessage::Declined(Decline::NotMine)),
+            Payload::Peer(PeerMessage::Declined(Decline::NotMine)),
             &[("why: not mine", 1)],
         ),
         Kind::Fetch => message_sample(
-            Message::Peer(PeerMessage::Fetch(Fetch {
+            Payload::Peer(PeerMessage::Fetch(Fetch {
                 key: key(),
                 have: vec![dot(1, 3), dot(2, 4)],
                 synced: true,
@@ -71,7 +71,7 @@ pub(super) fn lane_sample(kind: Kind) -> Sample {
             &[("key", KEY), ("how many dots", 1), ("dot", 16), ("dot", 16), ("synced", 1)],
         ),
         Kind::Fetched => message_sample(
-            Message::Peer(PeerMessage::Fetched(Fetched {
+            Payload::Peer(PeerMessage::Fetched(Fetched {
                 recovering: true,
                 has_subkeys: false,
                 clock,
@@ -80,7 +80,7 @@ pub(super) fn lane_sample(kind: Kind) -> Sample {
             &[("recovering", 1), ("clock", CLOCK), ("entry", ENTRY)],
         ),
         Kind::Ask => message_sample(
-            Message::Peer(PeerMessage::Ask(PageRequest {
+            Payload::Peer(PeerMessage::Ask(PageRequest {
                 nonce: 0xfeed,
                 clock: clock.clone(),
                 after: Some(key()),
@@ -89,7 +89,7 @@ pub(super) fn lane_sample(kind: Kind) -> Sample {
             &[("nonce", 8), ("clock", CLOCK), ("after", KEY), ("has began", 1), ("began", CLOCK)],
         ),
         Kind::Page => message_sample(
-            Message::Peer(PeerMessage::Page(AntiEntropyPage {
+            Payload::Peer(PeerMessage::Page(AntiEntropyPage {
                 nonce: 0xfeed,
                 clock: clock.clone(),
                 began: set(&[dot(1, 1)]),
@@ -116,19 +116,19 @@ pub(super) fn lane_sample(kind: Kind) -> Sample {
             ],
         ),
         Kind::ClocksWanted => message_sample(
-            Message::Peer(PeerMessage::ClocksWanted(ClocksWanted {
+            Payload::Peer(PeerMessage::ClocksWanted(ClocksWanted {
                 slots: vec![slot(7), slot(300)],
             })),
             &[("how many slots", 1), ("slot", 2), ("slot", 2)],
         ),
         Kind::Clocks => message_sample(
-            Message::Peer(PeerMessage::Clocks(Clocks {
+            Payload::Peer(PeerMessage::Clocks(Clocks {
                 clocks: vec![(slot(7), set(&[dot(1, 1)]))],
             })),
             &[("how many clocks", 1), ("slot", 2), ("clock", SET)],
         ),
         Kind::ClosingWanted => message_sample(
-            Message::Peer(PeerMessage::ClosingWanted(RetiredDotsRequest {
+            Payload::Peer(PeerMessage::ClosingWanted(RetiredDotsRequest {
                 slots: vec![slot(7), slot(300)],
             })),
             &[("how many slots", 1), ("slot", 2), ("slot", 2)],
@@ -139,7 +139,7 @@ pub(super) fn lane_sample(kind: Kind) -> Sample {
             let mut report = DotSet::of_retired(1, &dead);
             report.insert(dot(1, 1));
             message_sample(
-                Message::Peer(PeerMessage::Closing(RetiredDotsReport {
+                Payload::Peer(PeerMessage::Closing(RetiredDotsReport {
                     listed: 2,
                     reports: vec![(slot(7), report)],
                 })),
@@ -147,14 +147,14 @@ pub(super) fn lane_sample(kind: Kind) -> Sample {
             )
         }
         Kind::Inspect => message_sample(
-            Message::Peer(PeerMessage::Inspect(Inspect { key: key() })),
+            Payload::Peer(PeerMessage::Inspect(Inspect { key: key() })),
             &[("key", 8)],
         ),
         Kind::Inspected => {
             let held = Entry::from_parts(vec![(dot(2, 4), preview())], DotSet::EMPTY);
             let hint = Delta::put(dot(1, 3), preview(), DotSet::EMPTY);
             message_sample(
-                Message::Peer(PeerMessage::Inspected(Inspected {
+                Payload::Peer(PeerMessage::Inspected(Inspected {
                     clock,
                     entry: held,
                     hints: vec![(MemberNumber(3), hint)],
@@ -181,7 +181,7 @@ pub(super) fn lane_sample(kind: Kind) -> Sample {
             let slots =
                 vec![ListedSlot { slot: slot(7), counts: true, clock, expired: Vec::new(), keys }];
             message_sample(
-                Message::Peer(PeerMessage::Listed(Listed {
+                Payload::Peer(PeerMessage::Listed(Listed {
                     through: Token(0xffff),
                     slots,
                     names: None,
@@ -201,7 +201,7 @@ pub(super) fn lane_sample(kind: Kind) -> Sample {
             )
         }
         _ => message_sample(
-            Message::Peer(PeerMessage::Counted(Counted {
+            Payload::Peer(PeerMessage::Counted(Counted {
                 keys: 10,
                 bytes: 4_000,
                 conflicts: 3,

@@ -22,7 +22,7 @@ use self::requests::request_sample;
 use self::types::{results, write_batch};
 use crate::Spoken;
 
-pub use activity::since_protocol_9;
+pub use activity::with_activity;
 pub use parts::framed;
 pub use renewals::with_renewals;
 pub use serial::with_leases;
@@ -49,7 +49,7 @@ pub fn sample(kind: Kind) -> Sample {
     let greeting = |greeting| Sample { spoken: Spoken::Greeting(greeting), fields: Vec::new() };
     let pack = |message| message_sample(message, &[]);
     match kind {
-        // The hello of the first release, which speaks protocol 4.
+        // Nodes of all protocols must read the greetings, or they could not say why they refuse.
         Kind::Hello => greeting(Greeting::Hello(Hello {
             protocol_min: 4,
             protocol_max: 4,
@@ -81,28 +81,31 @@ pub fn sample(kind: Kind) -> Sample {
         Kind::CommandBatch => batched::commands(),
         Kind::ReplyBatch => batched::replies(),
         Kind::Copy => Sample {
-            spoken: Spoken::Payload(framed(Payload::Copy(
-                ringdove_protocol::wire::CopyMessage::Offer(ringdove_protocol::wire::Offer {
+            spoken: Spoken::of(framed(Payload::Copy(ringdove_protocol::wire::CopyMessage::Offer(
+                ringdove_protocol::wire::Offer {
                     id: 7,
                     bytes: 70_000,
                     content: ringdove_protocol::wire::OfferContent::Delta(vec![(5, 3)]),
-                }),
-            ))),
+                },
+            )))),
             fields: Vec::new(),
         },
         Kind::Time => Sample {
-            spoken: Spoken::Payload(framed(Payload::Time(ringdove_protocol::wire::Time(
+            spoken: Spoken::of(framed(Payload::Time(ringdove_protocol::wire::Time(
                 1_700_000_000_000,
             )))),
             fields: Vec::new(),
         },
         Kind::WriteBatch => write_batch(None),
-        Kind::Failure => pack(Message::Failure(Failure::new(FailureCode::LevelNotMet, "why"))),
-        Kind::Question => pack(Message::Question(Question::Explain {
+        Kind::Failure => pack(Payload::Response(Response::Failure(FailureReason::other(
+            FailureCode::LevelNotMet,
+            "why",
+        )))),
+        Kind::Question => pack(Payload::Request(Request::Question(Question::Explain {
             bucket: "cart".to_owned(),
             key: b"ann".to_vec(),
-        })),
-        Kind::Answer => pack(Message::Answer(Answer::Siblings(SiblingList {
+        }))),
+        Kind::Answer => pack(Payload::Response(Response::Answer(Answer::Siblings(SiblingList {
             keys: vec![SiblingInfo {
                 bucket: "cart".to_owned(),
                 key: b"ann".to_vec(),
@@ -110,14 +113,14 @@ pub fn sample(kind: Kind) -> Sample {
             }],
             more: false,
             missing: vec!["blue".to_owned()],
-        }))),
-        Kind::Summary => pack(Message::Peer(PeerMessage::Summary(Summary {
+        })))),
+        Kind::Summary => pack(Payload::Peer(PeerMessage::Summary(Summary {
             class: 1,
             classes: 2,
             partitions: vec![(slot(1024), 0x1122_3344_5566_7788)],
             recovering: false,
         }))),
-        Kind::SlotHashes => pack(Message::Peer(PeerMessage::SlotHashes(SlotHashes {
+        Kind::SlotHashes => pack(Payload::Peer(PeerMessage::SlotHashes(SlotHashes {
             slots: vec![(slot(1025), 7)],
             partitions: vec![slot(1024)],
             class: 1,
@@ -125,13 +128,13 @@ pub fn sample(kind: Kind) -> Sample {
             equal: vec![slot(2048)],
             recovering: vec![slot(2048)],
         }))),
-        Kind::Count => pack(Message::Peer(PeerMessage::Count(Count {
+        Kind::Count => pack(Payload::Peer(PeerMessage::Count(Count {
             class: 0,
             classes: 1,
             bucket: Some("cart".to_owned()),
             limit: 100,
         }))),
-        Kind::List => pack(Message::Peer(PeerMessage::List(List {
+        Kind::List => pack(Payload::Peer(PeerMessage::List(List {
             class: 0,
             classes: 1,
             from: Token(0x0123_4567_89ab_cdef),
@@ -144,7 +147,7 @@ pub fn sample(kind: Kind) -> Sample {
             selection: None,
         }))),
         Kind::Publish => Sample {
-            spoken: Spoken::Payload(framed(Payload::Publish(Publish {
+            spoken: Spoken::of(framed(Payload::Publish(Publish {
                 bucket: "cart".to_owned(),
                 crosses_buckets: true,
                 event_id: None,

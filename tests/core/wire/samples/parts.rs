@@ -69,6 +69,6 @@ pub fn framed<M>(message: M) -> Frame<M> {
     Frame { slot: token.slot(), epoch: Epoch(5), request: 0x99, token, message }
 }
 
-pub(super) fn message_sample(message: Message, fields: &[(&'static str, usize)]) -> Sample {
+pub(super) fn message_sample(message: Payload, fields: &[(&'static str, usize)]) -> Sample {
     Sample { spoken: Spoken::Message(framed(message)), fields: fields.to_vec() }
 }

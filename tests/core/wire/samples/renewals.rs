@@ -15,17 +15,14 @@ pub fn renew() -> Renew {
     renew
 }
 
-/// The operation that says the same as the vector `renewal-put`.
+/// A forwarded renewal.
 pub(super) fn operation() -> Sample {
     let Spoken::Message(frame) = sample(Kind::Put).spoken else { panic!("a put") };
     let mut operation = Operation::new(key(), Action::Renew(renew()))
         .with_level(Level::Count(2), true)
         .with_timeout_ms(5_000);
     operation.forwarded = true;
-    Sample {
-        spoken: Spoken::Request(frame.map(|_| Request::Operation(operation))),
-        fields: Vec::new(),
-    }
+    Sample { spoken: Spoken::of(frame.map(|_| Request::Operation(operation))), fields: Vec::new() }
 }
 
 /// The forms that only renewals have, each with the name of its vector.
@@ -49,23 +46,6 @@ pub fn with_renewals() -> Vec<(&'static str, Sample)> {
         keys,
     };
     let listed = Listed { through: Token(0xffff), slots: vec![listed], names: None };
-    let Spoken::Message(Frame { message: Message::Put(put), .. }) = sample(Kind::Put).spoken else {
-        panic!("a put")
-    };
-    let put = legacy::renewal_put(&renew(), Put { writer: String::new(), ..put });
-    let put_fields = [
-        ("level", 2),
-        ("options", 1),
-        ("timeout", 4),
-        ("operation", 16),
-        ("writer", 1),
-        ("key", KEY),
-        ("length of the renewal", 1),
-        ("tag", 1),
-        ("flags", 1),
-        ("read level", 2),
-        ("deadline", 2),
-    ];
     let store_fields = [
         ("reason", 1),
         ("key", KEY),
@@ -89,7 +69,6 @@ pub fn with_renewals() -> Vec<(&'static str, Sample)> {
         ("values", 1 + 16),
     ];
     vec![
-        ("put", message_sample(Message::Put(put), &put_fields)),
         ("store", message_sample(PeerMessage::Store(store).into(), &store_fields)),
         ("listed", message_sample(PeerMessage::Listed(listed).into(), &listed_fields)),
     ]

@@ -9,7 +9,7 @@ use super::parts::{KEY, VALUE, dot, key, message_sample, value};
 pub(super) fn request_sample(kind: Kind) -> Sample {
     match kind {
         Kind::Put => message_sample(
-            Message::Put(Put {
+            Payload::Request(Request::from(Put {
                 key: key(),
                 value: Some(Bytes::from_static(b"green tea")),
                 basis: Basis::Context(Bytes::from_static(b"token")),
@@ -20,7 +20,7 @@ pub(super) fn request_sample(kind: Kind) -> Sample {
                 writer: "till-3".to_owned(),
                 timeout_ms: 5000,
                 forwarded: true,
-            }),
+            })),
             &[
                 ("level: a number, 2", 2),
                 ("options: strict, has a value, has a context", 1),
@@ -33,7 +33,7 @@ pub(super) fn request_sample(kind: Kind) -> Sample {
             ],
         ),
         Kind::PutReply => message_sample(
-            Message::PutReply(PutReply {
+            Payload::Response(Response::PutReply(PutReply {
                 outcome: Outcome::Unknown,
                 dot: Some(dot(2, 4)),
                 context: Bytes::from_static(b"token"),
@@ -41,7 +41,7 @@ pub(super) fn request_sample(kind: Kind) -> Sample {
                 fallbacks: 2,
                 needed: 3,
                 siblings: 4,
-            }),
+            })),
             &[
                 ("outcome: unknown", 1),
                 ("owners", 1),
@@ -54,24 +54,24 @@ pub(super) fn request_sample(kind: Kind) -> Sample {
             ],
         ),
         Kind::Get => message_sample(
-            Message::Get(Get {
+            Payload::Request(Request::from(Get {
                 key: key(),
                 floor: Bytes::from_static(b"seen"),
                 level: Level::Quorum,
                 timeout_ms: 5000,
                 forwarded: false,
-            }),
+            })),
             &[("level: quorum", 2), ("timeout_ms", 4), ("floor", 5), ("key", 8)],
         ),
         _ => message_sample(
-            Message::GetReply(GetReply {
+            Payload::Response(Response::GetReply(GetReply {
                 values: vec![(dot(2, 4), value(b"tea")), (dot(1, 3), value(b"pie"))],
                 omitted: 1,
                 context: Bytes::from_static(b"token"),
                 answered: 2,
                 needed: 2,
                 source: Source::Hints,
-            }),
+            })),
             &[
                 ("answered", 1),
                 ("needed", 1),

@@ -55,8 +55,8 @@ fn serial_results() -> Response {
 pub fn with_leases() -> [(&'static str, Sample); 2] {
     let request = Request::Operation(Operation::new(key(), serial_commands()));
     [
-        ("serial-commands", Spoken::Request(framed(request))),
-        ("serial-results", Spoken::Response(framed(serial_results()))),
+        ("serial-commands", Spoken::of(framed(request))),
+        ("serial-results", Spoken::of(framed(serial_results()))),
     ]
     .map(|(name, spoken)| (name, Sample { spoken, fields: Vec::new() }))
 }

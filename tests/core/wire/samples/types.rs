@@ -85,13 +85,6 @@ pub fn every_command() -> Vec<Command> {
         Command::Pop { data_type: SortedSet, count: 2, reverse: true },
         Command::Version,
         Command::Require { version: 7 },
-        Command::Script(Box::new(Script {
-            source: "return 1".into(),
-            keys: 1,
-            arguments: vec![tea()],
-            is_read_only: true,
-            is_resp3: false,
-        })),
     ]
 }
 
@@ -155,7 +148,7 @@ pub(super) fn results() -> Sample {
         CommandResult::Script(":1\r\n".into()),
     ];
     all.extend(COMMAND_ERRORS.map(CommandResult::Error));
-    let spoken = Spoken::Response(framed(Response::Results(Results::new(all, true))));
+    let spoken = Spoken::of(framed(Response::Results(Results::new(all, true))));
     Sample { spoken, fields: Vec::new() }
 }
 
@@ -193,7 +186,7 @@ pub(super) fn write_batch(owed_to: Option<MemberNumber>) -> Sample {
         &subkey("section: string"),
         &[("first dot of the run", 16), ("delta", SET + (1 + 16) + 1)],
     ];
-    Sample { spoken: Spoken::Payload(framed(Payload::WriteBatch(batch))), fields: fields.concat() }
+    Sample { spoken: Spoken::of(framed(Payload::WriteBatch(batch))), fields: fields.concat() }
 }
 
 /// The request for keys with their types, and its answer.
@@ -211,8 +204,8 @@ fn typed_keys() -> [(&'static str, Sample); 2] {
     let keys = vec![TypedKey { info, types: KeyTypes::PLAIN | KeyTypes::of(DataType::Set) }];
     let page = TypedKeyPage { keys, next: "99".to_owned(), missing: vec!["blue".to_owned()] };
     [
-        ("key-query", Spoken::Request(framed(Request::Cluster(ClusterRequest::Keys(query))))),
-        ("key-page", Spoken::Response(framed(Response::ClusterAnswer(ClusterAnswer::Keys(page))))),
+        ("key-query", Spoken::of(framed(Request::Cluster(ClusterRequest::Keys(query))))),
+        ("key-page", Spoken::of(framed(Response::ClusterAnswer(ClusterAnswer::Keys(page))))),
     ]
     .map(|(name, spoken)| (name, Sample { spoken, fields: Vec::new() }))
 }
@@ -223,7 +216,7 @@ pub fn with_types() -> Vec<(&'static str, Sample)> {
     let mut commands = Commands::new(every_command(), Level::Quorum, "till-3");
     commands.default_ttl_ms = Some(900);
     let operation = Operation::new(key(), Action::Commands(commands)).with_timeout_ms(5_000);
-    let spoken = Spoken::Request(framed(Request::Operation(operation)));
+    let spoken = Spoken::of(framed(Request::Operation(operation)));
     let clock = set(&[dot(1, 1)]);
     let fetched = Fetched { recovering: false, has_subkeys: true, clock, entry: entry() };
     let fields = [("flags: has subkeys", 1), ("clock", SET), ("entry", ENTRY)];

@@ -11,11 +11,11 @@ use crate::Spoken;
 /// The answer to a watch that has seen a change.
 pub(super) fn watched() -> Sample {
     let answer = Response::Watched(Watched::new(key_state(), "sealed".into()));
-    Sample { spoken: Spoken::Response(framed(answer)), fields: Vec::new() }
+    Sample { spoken: Spoken::of(framed(answer)), fields: Vec::new() }
 }
 
 pub(super) fn between_members(message: WaitMessage) -> Sample {
-    Sample { spoken: Spoken::Payload(framed(message.into())), fields: Vec::new() }
+    Sample { spoken: Spoken::of(framed(message)), fields: Vec::new() }
 }
 
 fn position() -> JournalPosition {
@@ -52,8 +52,7 @@ fn cursor() -> FeedCursor {
 
 /// The forms that watches and the feed add to other kinds, each with the name of its vector.
 pub fn with_watches() -> [(&'static str, Sample); 3] {
-    let operation =
-        |action| Spoken::Request(framed(Request::Operation(Operation::new(key(), action))));
+    let operation = |action| Spoken::of(framed(Request::Operation(Operation::new(key(), action))));
     let watch = Watch::new(Some(Version::of([dot(1, 2)])), 30_000).with_floor("sealed".into());
     let query = ChangeQuery::new(Some("cart".to_owned())).with_prefix("an").with_wait_ms(30_000);
     let query = ClusterRequest::Changes(query.with_cursor(Some(cursor())));
@@ -61,11 +60,8 @@ pub fn with_watches() -> [(&'static str, Sample); 3] {
     page.missing.push("blue".to_owned());
     [
         ("watch", operation(Action::Watch(watch))),
-        ("feed-query", Spoken::Request(framed(Request::Cluster(query)))),
-        (
-            "feed-page",
-            Spoken::Response(framed(Response::ClusterAnswer(ClusterAnswer::Changes(page)))),
-        ),
+        ("feed-query", Spoken::of(framed(Request::Cluster(query)))),
+        ("feed-page", Spoken::of(framed(Response::ClusterAnswer(ClusterAnswer::Changes(page))))),
     ]
     .map(|(name, spoken)| (name, Sample { spoken, fields: Vec::new() }))
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringdove_core::shard::Origin;
-use ringdove_protocol::ring::{Epoch, Feature};
+use ringdove_protocol::ring::Epoch;
 use ringdove_protocol::types::{Content, DataType, Range};
 use ringdove_protocol::wire::{
     Action, Basis, Command, Commands, Condition, Conditions, Expiry, Frame, Get, Level, Operation,
@@ -317,11 +317,11 @@ impl Callers {
     }
 }
 
-/// Makes a request as a Redis client would, if the protocol has routing. With faults that applies to
+/// Makes a request as a Redis client would. With faults that applies to
 /// every other request.
 fn as_from_redis(cluster: &Cluster, mut request: Request, id: usize) -> Request {
     let is_exact = cluster.mix.commands.as_ref().is_some_and(|mix| mix.is_exact);
-    if !cluster.mix.has(Feature::Coordinator) || !is_exact && id % 2 == 1 {
+    if !is_exact && id % 2 == 1 {
         return request;
     }
     match &mut request {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ringdove_core::shard::{Origin, merge_pages, merge_sorted_pages};
 use ringdove_protocol::key::DEFAULT_BUCKET;
-use ringdove_protocol::ring::{Epoch, Feature, Slot, Token};
+use ringdove_protocol::ring::{Epoch, Slot, Token};
 use ringdove_protocol::wire::{
     ClusterAnswer, Frame, KeyBounds, KeyPage, KeyQuery, Request, Response, TypedKeyPage,
 };
@@ -116,7 +116,7 @@ impl Lister {
     pub(crate) fn begin_final(&mut self, cluster: &mut Cluster) {
         let Listing { query, bounds, .. } = self.draw_listing(cluster);
         // A node whose index is still in memory cannot list names, and would be missing.
-        let may_sort = cluster.mix.index.is_some_and(|it| !it.begins_in_memory);
+        let may_sort = cluster.mix.index.is_some();
         let bounds = bounds.filter(|_| may_sort).map(|_| KeyBounds::default());
         let needs_cursor = bounds.is_none() && query.after.is_empty() && !is_whole(cluster);
         let first = cluster.calls.keys[0].at.slot.first_token();
@@ -143,7 +143,7 @@ impl Lister {
         };
         let is_export = self.rng.chance(mix.exports);
         // Byte order needs an index with files.
-        let is_sorted = cluster.mix.index.is_some() && cluster.mix.has(Feature::SortedKeys);
+        let is_sorted = cluster.mix.index.is_some();
         if !is_sorted || self.rng.chance(0.3) {
             return Listing { query, bounds: None, is_export };
         }

@@ -159,7 +159,7 @@ impl History {
             Cause::Leave | Cause::Hints => &[1, 2, 3, 4],
             Cause::CatchUp | Cause::Source => &[1, 2, 4],
         };
-        let ring = Arc::new(ring_of(founders.iter().copied().map(member)).with_all_features());
+        let ring = Arc::new(ring_of(founders.iter().copied().map(member)));
         let rng = &mut SimRng::new(seed, "copy machines");
         let mut world = World::default();
         world

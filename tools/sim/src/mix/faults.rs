@@ -172,7 +172,6 @@ pub(super) fn draw_faults(
             | Profile::History
             | Profile::Whole
             | Profile::Slow
-            | Profile::Older
             | Profile::Outages
             | Profile::Replacements
             | Profile::Transactions => older || some_more,

@@ -14,8 +14,6 @@ use crate::random::SimRng;
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct IndexMix {
     pub(crate) options: IndexOptions,
-    /// Whether nodes begin with an index in memory, as before an upgrade.
-    pub(crate) begins_in_memory: bool,
     /// Whether the files of the index are damaged.
     pub(crate) has_damage: bool,
     /// The mean time between faults and clean stops, unless the run has no faults.
@@ -48,7 +46,6 @@ impl Mix {
         }
         self.index = Some(IndexMix {
             options,
-            begins_in_memory: has_faults && rng.chance(0.2),
             has_damage,
             fault_every: has_faults.then_some(rng.micros(100_000, 1_000_000)),
             job: rng.pick(&[(100, 1_000), (1_000, 20_000), (10_000, 500_000)]),

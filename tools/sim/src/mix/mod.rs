@@ -11,7 +11,6 @@ mod commands;
 mod faults;
 mod history;
 mod index;
-mod protocols;
 mod routed;
 mod sites;
 mod slow;
@@ -25,7 +24,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use ringdove_core::shard::ShardConfig;
-use ringdove_protocol::ring::{CoordinatorChoice, Feature};
+use ringdove_protocol::ring::CoordinatorChoice;
 use ringdove_protocol::wire::Level;
 
 use self::commands::Variant;
@@ -111,8 +110,6 @@ pub enum Profile {
     Whole,
     /// Whole nodes, one of which is steadily slow, and so yields its keys and takes them back.
     Slow,
-    /// Like another profile, but the cluster has not switched to the newest protocol.
-    Older,
     /// Removals that are repeated, and nodes that return from an outage or go back to a snapshot.
     Outages,
     /// An operator who knows only the readiness probe wipes all nodes in turn.
@@ -203,8 +200,6 @@ pub(crate) struct Mix {
     pub(crate) led: bool,
     /// Whether the operator wipes all nodes in turn (`world::replacements`).
     pub(crate) replaces_all: bool,
-    /// The protocol that the cluster has switched to.
-    pub(crate) protocol: u16,
     /// Which replica coordinates commands and routed writes, by the policy of all buckets.
     pub(crate) coordinator: CoordinatorChoice,
     /// The batches, if the requests that qualify are sent as batched commands.
@@ -229,7 +224,6 @@ impl Mix {
             Profile::Transactions => return Mix::draw_with_bank(seed, nodes),
             Profile::Whole => return Mix::draw_whole(seed, nodes),
             Profile::Slow => return Mix::draw_slow(seed, nodes),
-            Profile::Older => return Mix::draw_older(seed, nodes),
             Profile::Replacements => return Mix::draw_replacements(seed, nodes),
             Profile::Outages => {
                 let plot = if seed % 3 == 2 { Plot::Snapshot } else { Plot::Removal };
@@ -268,7 +262,6 @@ impl Mix {
             takes_new_id: false,
             led: matches!(profile, Profile::Led | Profile::Sites),
             replaces_all: false,
-            protocol: Feature::NEWEST_PROTOCOL,
             coordinator: draw_coordinator(seed, profile),
             batches: None,
             sites: None,
@@ -417,7 +410,6 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
         | Profile::History
         | Profile::Whole
         | Profile::Slow
-        | Profile::Older
         | Profile::Outages
         | Profile::Replacements
         | Profile::Transactions => 0.3,
@@ -449,7 +441,6 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         | Profile::History
         | Profile::Whole
         | Profile::Slow
-        | Profile::Older
         | Profile::Outages
         | Profile::Replacements
         | Profile::Transactions => false,
@@ -516,7 +507,6 @@ impl Conditions {
             | Profile::History
             | Profile::Whole
             | Profile::Slow
-            | Profile::Older
             | Profile::Outages
             | Profile::Replacements
             | Profile::Transactions => rng.chance(0.6),

@@ -74,6 +74,6 @@ pub(super) fn founding_ring(ids: &[NodeId]) -> Ring {
         placement: Default::default(),
         restores: Vec::new(),
         copy_rate: None,
-        protocol: 0,
+        protocol: ringdove_protocol::ring::PROTOCOL_MAX,
     }
 }

@@ -270,7 +270,6 @@ impl World {
         }
         let mut candidate = plan(&ring, &gone, &new, self.tags);
         if self.replaces {
-            candidate = candidate.with_all_features();
             new.iter().for_each(|id| self.replace_any_member(&mut candidate, *id));
         }
         if self.machines[at].propose(self.now, candidate) {

@@ -70,16 +70,8 @@ fn put(disk: &MemoryDisk, name: &str, bytes: &[u8]) {
 }
 
 impl World {
-    /// Plans the first fault of the index, and lets the nodes begin in memory if the run says so.
-    pub(super) fn prepare_index(&mut self) {
-        let in_memory = self.cluster.mix.index.is_some_and(|it| it.begins_in_memory);
-        for node in 0..self.cluster.nodes.len() {
-            self.cluster.nodes[node].keeps_index_in_memory = in_memory;
-        }
-        self.schedule_index_fault();
-    }
-
-    fn schedule_index_fault(&mut self) {
+    /// Plans the next fault of the index.
+    pub(super) fn schedule_index_fault(&mut self) {
         if let Some(mean) = self.cluster.mix.index.and_then(|it| it.fault_every) {
             let wait = self.index_faults.rng.around(mean);
             self.cluster.schedule_in(wait, SimEvent::IndexFault);
@@ -99,9 +91,6 @@ impl World {
             false => CleanStop,
         };
         self.cluster.check_index(node);
-        if self.cluster.nodes[node].keeps_index_in_memory {
-            return self.move_index_to_disk(node);
-        }
         self.cluster.trace.line(self.cluster.now, || format!("index of n{}: {fault:?}", node + 1));
         // A profile without crashes promises more, so its nodes keep running.
         let may_stop = self.cluster.mix.has_crashes() && self.cluster.nodes[node].answers();
@@ -113,16 +102,6 @@ impl World {
             }
             PutBack if self.cluster.nodes[node].process.is_some() => {}
             _ => self.index_faults.damage(fault, &self.cluster.nodes[node].disks[shard]),
-        }
-    }
-
-    fn move_index_to_disk(&mut self, node: usize) {
-        self.cluster.trace.line(self.cluster.now, || format!("n{} is upgraded", node + 1));
-        let it = &mut self.cluster.nodes[node];
-        it.keeps_index_in_memory = false;
-        for running in it.process.iter_mut().flat_map(|process| &mut process.shards) {
-            // After a failure the index stays in memory until the next start.
-            drop(running.shard.store_mut().move_index_to_disk());
         }
     }
 

@@ -110,9 +110,6 @@ impl World {
         let mix = Mix::draw(seed, options.nodes, options.profile);
         let mut mix =
             if options.disks_stay { mix.with_disks_that_stay(options.profile) } else { mix };
-        if let Some(protocol) = options.protocol {
-            mix = mix.with_protocol(protocol);
-        }
         if options.small_cache {
             mix.add_small_cache(seed);
         }

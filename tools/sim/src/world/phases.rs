@@ -15,7 +15,6 @@ use std::time::Duration;
 use crate::mix::Mix;
 
 use ringdove_core::storage::{DiskCall, MemoryDisk};
-use ringdove_protocol::ring::Feature;
 
 use crate::Options;
 use crate::checkers::{Violation, difference, unequal};
@@ -106,7 +105,6 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
         world.cluster.count_index(node);
     }
     world.cluster.check_final_state(&final_reads);
-    world.cluster.counts.note_protocol(world.cluster.ring.protocol);
     world.cluster.counts.site_runs += u64::from(world.cluster.mix.sites.is_some());
     world.cluster.counts.moving_runs += u64::from(world.cluster.counts.settled > 0);
     for disk in world.cluster.nodes.iter().flat_map(|node| &node.disks) {
@@ -125,7 +123,7 @@ pub(crate) fn run(seed: u64, options: Options) -> Report {
 
 impl World {
     fn begin(&mut self) {
-        self.prepare_index();
+        self.schedule_index_fault();
         for node in 0..self.cluster.nodes.len() {
             self.start(node);
             self.cluster.schedule_in(Duration::ZERO, SimEvent::Detect { node });
@@ -193,11 +191,7 @@ impl World {
         // A renewal can end as a TTL record. One whose writer had seen a dot that is lost stays
         // until that actor is retired, as it always is in a real cluster.
         let Mix { workload, retirement, .. } = &self.cluster.mix;
-        if self.cluster.mix.has(Feature::Coordinator)
-            && workload.renewals > 0.0
-            && retirement.is_none()
-            && !self.cluster.disks_kept()
-        {
+        if workload.renewals > 0.0 && retirement.is_none() && !self.cluster.disks_kept() {
             self.cluster.mix.retirement = Some(Duration::from_secs(1));
             self.actor_gc.schedule_next_round(&mut self.cluster);
         }

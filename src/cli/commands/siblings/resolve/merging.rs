@@ -12,7 +12,6 @@ use crate::cli::error::{CliError, explained};
 use crate::cli::exit::Exit;
 use crate::cli::render::key_command;
 use crate::cli::requests::past::{history_error, is_of};
-use crate::cli::typed::is_unsupported;
 use crate::cli::words::count;
 use crate::merge::{Conflict, Lists, MergeError, merge_by_history};
 
@@ -32,9 +31,7 @@ pub(super) async fn by_history(
         Ok(ancestry) => {
             Ok(is_of(&ancestry, got).then(|| merge_by_history(&ancestry, lists_of(kind))))
         }
-        Err(error)
-            if history_error(&error) == Some(HistoryError::NotKept) || is_unsupported(&error) =>
-        {
+        Err(error) if history_error(&error) == Some(HistoryError::NotKept) => {
             Ok(Some(Err(MergeError::NoAncestor)))
         }
         Err(error) => Err(error),

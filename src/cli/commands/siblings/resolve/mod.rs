@@ -39,7 +39,6 @@ use crate::cli::render::{self, NumberedValues, key_command};
 use crate::cli::requests::past::{ancestry, is_of};
 use crate::cli::requests::reads::{is_counter, not_found, note_omitted, note_short, read_omitted};
 use crate::cli::requests::writes::{report, value_of};
-use crate::cli::typed::is_unsupported;
 use crate::cli::words::{self, count};
 use crate::merge::{merge_with, union_of};
 
@@ -197,11 +196,7 @@ async fn confirm_unchanged(
         .persist(key)
         .conditions(never)
         .consistency(args.read.read_level, args.write.with(args.options));
-    match request.await {
-        // A cluster that cannot renew a TTL has no way to confirm anything.
-        Err(error) if is_unsupported(&error) => Ok(()),
-        ended => ended.map(drop),
-    }
+    request.await.map(drop)
 }
 
 /// The write that replaces all values of a read. One request can carry only the context of one answer.

@@ -8,7 +8,7 @@ use ringdove_protocol::ring::{MemberNumber, Token};
 use super::super::differential::Shutdown;
 use super::{Cluster, SEGMENT_BYTES};
 use crate::shard::Event;
-use crate::storage::{Disk, Fault, MemoryDisk, Options, Store, salvage};
+use crate::storage::{Fault, MemoryDisk, Options, Store, salvage};
 
 impl Cluster {
     /// Every node in `left` considers every node in `right` down, and the other way round.
@@ -56,16 +56,6 @@ impl Cluster {
             }
         }
         self.start(node);
-    }
-
-    /// Gives the first segment of a node's logs a key file, as an earlier release would have.
-    pub(in crate::shard) fn add_key_file(&mut self, node: u16) {
-        for ((at, _), host) in &mut self.hosts {
-            if *at == node {
-                host.disk.create("00000001.keys", 64).expect("memory has room");
-                host.synced = host.disk.durable_copy(0);
-            }
-        }
     }
 
     /// Makes a backup of a node's disks, as of the last fsync.

@@ -16,11 +16,11 @@ use ringdove_protocol::causality::{Actor, Dot, DotSet, Entry, Value};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::steps::{Report, Verdict};
 use ringdove_protocol::ring::{
-    CoordinatorChoice, Feature, Liveness, MemberNumber, Partition, Peer, Ring, SLOTS, Settings,
-    Slot, Token, View,
+    CoordinatorChoice, Liveness, MemberNumber, Partition, Peer, Ring, SLOTS, Settings, Slot, Token,
+    View,
 };
 use ringdove_protocol::testing::rings::{member, ring_of};
-use ringdove_protocol::wire::{self, Frame, PROTOCOL_MIN, Payload, Request, Response, Traffic};
+use ringdove_protocol::wire::{self, Frame, Payload, Request, Response, Traffic};
 
 use super::differential::{ClusterModel, Input, Shutdown, TransitionModel};
 use super::{batches, trace};
@@ -49,8 +49,6 @@ pub(in crate::shard) struct Plan {
     pub(in crate::shard) partitions: u16,
     /// The zone of each node. Further nodes have none.
     pub(in crate::shard) zones: Vec<String>,
-    /// The protocol that the ring has switched to. Only a test about an older one sets it.
-    pub(in crate::shard) protocol: u16,
     /// The `--coordinator` of every bucket. With `Any`, a test chooses the replica that coordinates.
     pub(in crate::shard) coordinator: CoordinatorChoice,
     pub(in crate::shard) policies: ringdove_protocol::ring::Policies,
@@ -71,7 +69,6 @@ impl Default for Plan {
             filled: 0,
             partitions: 1,
             zones: Vec::new(),
-            protocol: Feature::NEWEST_PROTOCOL,
             coordinator: CoordinatorChoice::Preferred,
             policies: Default::default(),
             index: IndexOptions::IN_MEMORY,
@@ -116,8 +113,6 @@ pub(in crate::shard) struct Cluster {
     pub(in crate::shard) held_kind: Option<String>,
     /// The nodes whose fsyncs are held back.
     pub(in crate::shard) unsyncing: BTreeSet<u16>,
-    /// The nodes that run an earlier release. Messages to them are encoded for that release.
-    pub(in crate::shard) old: BTreeSet<u16>,
     /// How many milliseconds the clocks of nodes are behind the others.
     pub(in crate::shard) behind_ms: BTreeMap<u16, u64>,
     /// How often each node has been told that it has gone back with its memory.
@@ -154,7 +149,6 @@ impl Cluster {
             placement: Default::default(),
             restores: Vec::new(),
             copy_rate: None,
-            protocol: plan.protocol,
             ..ring_of((1..=plan.nodes).map(member))
         };
         if !plan.coordinator.is_preferred() {
@@ -178,7 +172,6 @@ impl Cluster {
             held: BTreeSet::new(),
             held_kind: None,
             unsyncing: BTreeSet::new(),
-            old: BTreeSet::new(),
             behind_ms: BTreeMap::new(),
             memory_rollbacks: BTreeMap::new(),
             doubling: false,
@@ -477,7 +470,6 @@ impl Cluster {
 
     fn deliver_at(&mut self, at: usize) {
         let (from, to, frame) = self.net.remove(at).expect("it was found there");
-        let frame = if self.old.contains(&to) { as_oldest_protocol(&frame) } else { frame };
         let lost = self.cut.contains(&(from, to)) || !self.runs(to);
         self.trace.push(trace::message(from, to, &frame, lost));
         if frame.message.spec().traffic == Traffic::AntiEntropy {
@@ -653,11 +645,4 @@ impl Cluster {
     pub(in crate::shard) fn shuffle(&mut self, rng: &mut ChaCha8Rng) {
         self.net.make_contiguous().shuffle(rng);
     }
-}
-
-/// A frame as a member of the first release receives it.
-fn as_oldest_protocol(frame: &Frame<Payload>) -> Frame<Payload> {
-    let mut bytes = Vec::new();
-    wire::encode_for(PROTOCOL_MIN, frame, &mut bytes).expect("it fits into a frame");
-    Frame::split(&mut bytes.as_slice().into()).expect("a frame").expect("all of it")
 }

@@ -61,7 +61,10 @@ fn taking(micros: u64) -> Script {
 
 /// Runs scripts in one request, and returns the result of the last.
 fn run(world: &mut World, scripts: Vec<Script>) -> Result<CommandResult, FailureReason> {
-    let scripts = scripts.into_iter().map(|it| Command::Script(Box::new(it))).collect();
+    let scripts = scripts
+        .into_iter()
+        .map(|it| Command::Eval { script: Box::new(it), keys: Vec::new() })
+        .collect();
     let mut commands = Commands::new(scripts, Level::Quorum, "");
     commands.is_serial = true;
     let operation = Operation::new(key("k"), Action::Commands(commands));

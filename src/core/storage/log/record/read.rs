@@ -181,8 +181,8 @@ struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// Reads a long-form record that a short form could express. Large values and the logs of
-    /// earlier releases have such records.
+    /// Reads a long-form record that a short form could express. Large values and logs in
+    /// older formats have such records.
     fn into_short(mut self, kind: u8) -> Option<(ShortRecord<'a>, ValuePointer)> {
         if kind != ENTRY {
             return None;

@@ -33,7 +33,7 @@ use ringdove_protocol::rules::{Rule, holds};
 
 use self::search::{Found, VictimSearch};
 use super::read_ahead::Scan;
-use crate::storage::files::names::{file_name, key_file};
+use crate::storage::files::names::file_name;
 use crate::storage::log::checkpoint::{Checkpoint, Counters};
 use crate::storage::log::record::RecordWriter;
 use crate::storage::{FileName, HintId, Position, Store, VictimSegments};
@@ -266,8 +266,7 @@ impl Store {
                     && !self.must_cut_before(victims)
                     && !self.index.is_dropping() =>
             {
-                let gone =
-                    victims.0.iter().flat_map(|one| [key_file(*one), file_name(*one)]).collect();
+                let gone = victims.0.iter().map(|one| file_name(*one)).collect();
                 Some(Removal { saved: checkpoint.files(), gone })
             }
             Compaction::Idle

@@ -8,7 +8,7 @@ use crate::testing::rings;
 fn in_zones(zones: &str) -> Ring {
     let member =
         |(zone, number): (char, u16)| Member { zone: zone.into(), ..rings::member(number) };
-    rings::ring_of(zones.chars().zip(1..).map(member)).with_all_features()
+    rings::ring_of(zones.chars().zip(1..).map(member))
 }
 
 fn copies(words: &str) -> RingChange {
@@ -288,8 +288,6 @@ fn impossible_copies_are_refused() {
     assert!(apply_changes(&ring, &changes, |_| true).is_ok());
     let refusal = apply_changes(&in_zones("aaabbb"), &changes, |_| true).expect_err("a refusal");
     assert!(refusal.what.contains("were aborted"), "{refusal}");
-    let unswitched = Ring { protocol: 0, ..in_zones("aaabbb") };
-    assert!(apply_changes(&unswitched, &changes[..1], |_| true).is_err());
 }
 
 /// Whatever is requested in whichever step, and whichever members are down meanwhile, rebalancing

@@ -231,7 +231,7 @@ fn at_any_step_a_member_can_give_back_all_that_it_has_received() {
     let slots_of_full = |ring: &Ring| {
         Vec::from_iter(Slot::all().filter(|slot| ring.replica_set(*slot).contains(&full)))
     };
-    let first = ring_of(6, 3).with_all_features();
+    let first = ring_of(6, 3);
     let is_up = Vec::from_iter(first.members.iter().map(|member| member.number));
     let changes = [
         vec![RingChange::Weight(full, 2)],

@@ -11,7 +11,8 @@ use bytes::{Bytes, BytesMut};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Epoch, Token};
 use ringdove_protocol::wire::{
-    self, Answer, Basis, Frame, Get, Greeting, Hello, Kind, Level, Message, Purpose, Put, Question,
+    self, Answer, Basis, Frame, Get, Greeting, Hello, Kind, Level, Purpose, Put, Question, Request,
+    Response,
 };
 
 use super::placement::Placement;
@@ -94,13 +95,13 @@ fn members(node: SocketAddr, nodes: u8) -> Fallible<Vec<SocketAddr>> {
     let mut stream = TcpStream::connect(node)?;
     greet(&mut stream)?;
     let mut ask = |question| {
-        let (mut out, token, message) = (Vec::new(), Token(0), Message::Question(question));
+        let (mut out, token, message) = (Vec::new(), Token(0), Request::Question(question));
         let frame = Frame { slot: token.slot(), epoch: Epoch(0), request: 1, token, message };
         wire::encode(&frame, &mut out)?;
         let (header, body) = exchange(&mut stream, &out)?;
-        Fallible::Ok(wire::decode(header, body)?.message)
+        Fallible::Ok(Frame::<Response>::decode(header, &body)?.message)
     };
-    let (Message::Answer(Answer::Ring(ring)), Message::Answer(Answer::Members(mut members))) =
+    let (Response::Answer(Answer::Ring(ring)), Response::Answer(Answer::Members(mut members))) =
         (ask(Question::Ring)?, ask(Question::Members)?)
     else {
         return Err("Ringdove does not tell its ring".into());
@@ -164,7 +165,7 @@ impl Protocol for Ringdove {
             let token = Token::of(&key);
             let (level, timeout_ms, forwarded) = (self.level, TIMEOUT_MS, false);
             let message = if work.write {
-                Message::Put(Put {
+                Request::from(Put {
                     key,
                     value: Some(self.value.clone()),
                     basis: Basis::Overwrite,
@@ -177,7 +178,7 @@ impl Protocol for Ringdove {
                     forwarded,
                 })
             } else {
-                Message::Get(Get { key, floor: Bytes::new(), level, timeout_ms, forwarded })
+                Request::from(Get { key, floor: Bytes::new(), level, timeout_ms, forwarded })
             };
             let (slot, epoch, request) = (token.slot(), Epoch(0), self.request);
             wire::encode(&Frame { slot, epoch, request, token, message }, out)?;
@@ -197,7 +198,7 @@ impl Protocol for Ringdove {
             Kind::GetReply if !work.write && bytes > work.value.len() => Ok(Some(bytes)),
             _ => {
                 let body = Bytes::copy_from_slice(&unread[wire::HEADER_BYTES..bytes]);
-                let message = wire::decode(header, body)?.message;
+                let message = Frame::<Response>::decode(header, &body)?.message;
                 Err(format!("Ringdove answered {message:?}").into())
             }
         }

@@ -1,7 +1,6 @@
 //! A shard's problems, in the fields that [`Counted`] has for keys with siblings.
 //!
-//! `Counted` has a fixed encoding that every release must decode. `status` asks with a limit of 0,
-//! so the list and its flag are free, and earlier releases neither fill nor read them. The flag
+//! `status` asks with a limit of 0, so the list and its flag are free. The flag
 //! says whether the key memory is full. The list has each unreadable key with the number of items
 //! that follow it, then those items, whose keys are the pieces of its context.
 

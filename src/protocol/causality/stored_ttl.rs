@@ -1,16 +1,11 @@
-//! The legacy encoding of a TTL: a suffix of the writer's name.
+//! How a stored value holds its TTL: as a suffix of the writer's name.
 //!
 //! ```text
 //! ann           no TTL
 //! ann\0+90000   90,000 milliseconds, counted from the value's timestamp
 //! ```
 //!
-//! Every release stores, copies and forwards that text unchanged. So during a rolling upgrade a
-//! value keeps its TTL on nodes that know nothing of TTLs.
-//!
-//! Stored values have this form, because their bytes must not change. Outside the codec of values,
-//! only `wire::legacy` uses it, for peers and clients of earlier releases. All other code has the
-//! TTL as a field.
+//! Only the codec of values uses this form. All other code has the TTL as a field.
 //!
 //! Invariant: [`split`] undoes [`join`], and any text that [`join`] did not make is only a name.
 //! Not here: when a value has expired ([`Meta::expires_at`](super::Meta::expires_at)), and its
