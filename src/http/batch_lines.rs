@@ -3,7 +3,7 @@
 //! Invariant: an invalid line has no effect and does not stop the others. Not here: the order of
 //! the lines, and how many are in flight.
 
-use ringdove_io::text::{Decoder, NotText};
+use ringdove_io::text::{self, Decoder};
 use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
 use ringdove_protocol::wire::{Consistency, Get, Level, Outcome, Put, Request, Response, Write};
 use serde::Deserialize;
@@ -114,11 +114,10 @@ pub(crate) fn request(
     parameters: &BatchParameters,
     now_ms: u64,
 ) -> Result<(Request, LineRequest), Problem> {
-    let line = std::str::from_utf8(line).map_err(|_| {
-        let hint = format!("{}; send other bytes as `value_base64`", NotText::Line(1).advice(None));
+    let line = text::checked(line, 1).map_err(|_| {
         Problem::invalid(
-            "this line is not UTF-8, and may be Windows-1252 or Latin-1; it had no effect",
-            hint,
+            "this line is not UTF-8 text, and may be Latin-1, UTF-16 or compressed; it had no effect",
+            "send uncompressed UTF-8, and other bytes as `value_base64`",
         )
     })?;
     // Files that were joined with `cat` have a byte order mark where each of them began.

@@ -11,6 +11,7 @@ pub(crate) mod columns;
 mod conditional;
 mod data_types;
 mod doctor;
+mod durations;
 mod explain;
 mod history;
 mod keys;

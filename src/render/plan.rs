@@ -9,7 +9,7 @@ use super::columns::columns;
 use super::json_line;
 use super::paint::Paint;
 use super::placement::copies_json;
-use super::words::{count, grouped, members, size, wrapped};
+use super::words::{count, format_duration, grouped, members, size, wrapped};
 
 /// The assumed rate at which a member copies or sends data, in bytes per second.
 pub(crate) const COPY_RATE: u64 = 50_000_000;
@@ -187,7 +187,7 @@ fn sentences(change: &ChangePlan, volume: Volume) -> Vec<String> {
         )
     });
     let time = seconds(plan, volume).filter(|_| all > 0).map(|seconds| {
-        let took = humantime::format_duration(std::time::Duration::from_secs(seconds));
+        let took = format_duration(std::time::Duration::from_secs(seconds));
         format!("At {}/s per member that takes at least {took}.", size(volume.per_second))
     });
     let zones = (plan.zones_shared > 0).then(|| {

@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::columns::columns;
 use super::json_line;
 use super::paint::Paint;
+use super::words::format_duration;
 
 /// The names of the options that a policy has.
 fn options(policy: &BucketPolicy) -> impl Iterator<Item = &'static str> + use<> {
@@ -33,7 +34,7 @@ fn events(policy: &BucketPolicy) -> Option<String> {
 
 /// A TTL or a period as one word that its flag takes.
 fn ttl(ms: u64) -> String {
-    humantime::format_duration(Duration::from_millis(ms)).to_string().replace(' ', "")
+    format_duration(Duration::from_millis(ms)).replace(' ', "")
 }
 
 /// A table with a row for each policy.

@@ -28,22 +28,7 @@ pub(crate) fn grouped(number: u64) -> String {
 
 pub(crate) use ringdove_protocol::units::size;
 
-/// Like `humantime::parse_duration`, but without its panic when the terms add up to exactly 2^64
-/// seconds. No single term can cause that, so the terms are first parsed and added one by one.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, humantime::DurationError> {
-    let mut in_unit = false;
-    let starts = text.char_indices().filter_map(|(at, c)| {
-        let starts_term = in_unit && c.is_ascii_digit();
-        in_unit = c.is_alphabetic() || in_unit && c.is_whitespace();
-        starts_term.then_some(at)
-    });
-    let bounds: Vec<usize> = [0].into_iter().chain(starts).chain([text.len()]).collect();
-    let mut terms =
-        bounds.windows(2).map_while(|at| humantime::parse_duration(&text[at[0]..at[1]]).ok());
-    let sum = terms.try_fold(Duration::ZERO, Duration::checked_add);
-    sum.ok_or(humantime::DurationError::NumberOverflow)?;
-    humantime::parse_duration(text)
-}
+pub(crate) use super::durations::{format_duration, parse_duration};
 
 /// Parses a timeout or waiting time, like `500ms`, `5s` or `1m`.
 pub(crate) fn parse_time_span(text: &str) -> Result<Duration, String> {

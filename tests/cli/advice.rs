@@ -108,10 +108,7 @@ fn commands_that_convert_a_file_make_one_that_loads() {
     let shell = |line: &str| in_shell(line, dir.path(), &[("RINGDOVE_ENDPOINT", &peer.addr)]);
     let files = [
         (r"printf 'a\tJos\351\n'", "line 1 is not UTF-8"),
-        (r"printf 'a\tJosé\n' | iconv -f UTF-8 -t UTF-32", "it is UTF-32"),
         (r"printf 'a\tJosé\rb\t2\r\n'", "carriage returns"),
-        (r"printf 'a\tJosé\n' > t; tar -c t", "it is a tar archive,"),
-        (r"printf 'a\tJosé\n' > t; tar -cz t", "it is a tar archive inside a gzip file"),
     ];
     for (index, (make, cause)) in files.into_iter().enumerate() {
         let file = "\"./-it's a: file\"";

@@ -136,9 +136,9 @@ fn a_ttl_that_is_given_after_a_suspend_counts_from_the_present() {
     // Without another member, no heartbeat can correct the time.
     other.stop();
     fs::write(&suspend_file, "").expect("written");
-    let woken = std::time::SystemTime::now() + Duration::from_secs(3600);
+    let woken = jiff::Timestamp::now() + Duration::from_secs(3600);
     peer.typed("put k v --ttl 10m -w one").with(0);
     let read = peer.typed("get k -r one -o json").with(0).json();
     let deadline = read["values"][0]["expires_at"].as_str().expect("a time");
-    assert!(humantime::parse_rfc3339(deadline).expect("RFC 3339") > woken, "{deadline}");
+    assert!(deadline.parse::<jiff::Timestamp>().expect("RFC 3339") > woken, "{deadline}");
 }

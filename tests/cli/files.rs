@@ -84,7 +84,11 @@ fn what_is_of_another_form_is_refused_before_anything_is_written() {
     let dir = directory();
     let peer = Peer::start(&dir.path().join("data"));
     let packed = gzip(b"a\t1\n");
-    let cases: [(&str, &[u8], &[&str], &str); 13] = [
+    let (wide, binary) = (utf16("a\t1\nb\t🕊"), "line 1 is not UTF-8 text; it may be binary data");
+    let cases: [(&str, &[u8], &[&str], &str); 16] = [
+        ("unmarked", &wide[2..], &[], binary),
+        ("unmarked cells", &wide[2..], &["--format", "tsv"], binary),
+        ("cut", &wide[..wide.len() - 2], &[], "line 2 has half a character of UTF-16"),
         (
             "commas",
             b"a,1\nb,2\n",
@@ -97,9 +101,9 @@ fn what_is_of_another_form_is_refused_before_anything_is_written() {
         ("hidden", b"k\tv\ra\t1\r", &["--format", "lines", "--skip-header"], "carriage returns"),
         ("unclosed", b"\"k,v\na,1\n", &["--format", "csv", "--skip-header"], "never closed"),
         ("truncated", &packed[..packed.len() - 1], &[], "gzip, and is truncated or corrupt"),
-        ("xz", b"\xfd7zXZ\0\0\x04", &[], "it is compressed with xz"),
+        ("xz", b"\xfd7zXZ\0\0\x04", &[], binary),
         ("latin1", b"a\t1\nb\tJos\xe9\n", &[], "line 2 is not UTF-8; it may be Windows-1252"),
-        ("utf32", b"\xff\xfe\0\0a\0\0\0", &[], "it is UTF-32"),
+        ("utf32", b"\xff\xfe\0\0a\0\0\0", &[], binary),
         (
             "open",
             b"a,1\nb,\"2\nc,3\n",
@@ -116,6 +120,10 @@ fn what_is_of_another_form_is_refused_before_anything_is_written() {
         assert!(told.err.contains("state: nothing was sent\n"), "{name}: {}", told.err);
         peer.run(&["get", "a"]).with(3);
     }
+    // A pipe is not checked to its end before the first line is sent.
+    let cut = peer.fed(&["put", "--lines", "-"], &wide[..wide.len() - 1]);
+    assert!(cut.code != 0 && cut.err.contains("line 2 has half a character"), "{}", cut.err);
+    peer.run(&["get", "b"]).with(3);
     // `--format lines` keeps any byte.
     let file = saved(dir.path(), "bytes", b"a\t\"\xe9\nb\t1\n");
     peer.run(&["put", "--lines", &file, "--format", "lines"]).with(0);

@@ -1,7 +1,7 @@
 //! Buckets with history: versions, reads of the past, reverts, and three-way merges.
 
 use std::thread::sleep;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -32,7 +32,7 @@ fn wait_for_history(peer: &Peer, bucket: &str) {
 /// A time after all writes so far, and before all later ones.
 pub fn mark() -> String {
     sleep(Duration::from_millis(2));
-    let now = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
+    let now = format!("{:.3}", jiff::Timestamp::now());
     sleep(Duration::from_millis(2));
     now
 }

@@ -17,7 +17,10 @@ use crate::tools::node_config;
 /// some are not.
 const TEXTS: [(&str, &str); 6] = [
     ("Timeout", "5s|1m|500ms|5000ms|1m 30s|1h30m|0.5s|0m 10s|2 days|5|s|0s|0.0s|-1s|5S|1e3s|5s,"),
-    ("Ttl", "90s|10m|30days|1year 6M|1.5h|007wks|86400000ms|0s|0|30|1 fortnight|.5h|1h-5m"),
+    (
+        "Ttl",
+        "90s|10m|30days|1year 6M|1.5h|007wks|86400000ms|900000milliseconds|30m1h|0.5d|1mo|1,5h|0s|0|30|1 fortnight|.5h|1h-5m",
+    ),
     ("WriteLevel", "one|quorum|all|1|01|0|8|ALL|most"),
     ("Writer", "http|J%C3%B6rg|J\u{f6}rg|a b|100%25|100%|a%0Ab|%7F|%zz"),
     ("IdempotencyKey", "order 7|\"8e03978e-40d5\"|%00|\u{f6}|%"),

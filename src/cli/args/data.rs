@@ -287,9 +287,10 @@ replaces a value that you have not seen.
 Of several conditional writes that race, only those succeed whose condition still holds. They need a
 majority of the key's replicas. If the condition does not hold, the command exits with 9.
 
---lines reads UTF-8 and UTF-16, with any line ends, and gzip. A file that looks like another format
-is refused before anything is written. Values keep their `expires_at` or `ttl`, and those that have
-expired are counted and left out. Ctrl-C stops it and prints how many lines were written.";
+--lines reads UTF-8, UTF-16 with a byte order mark, any line ends, and gzip. A file that looks like
+another format is refused before anything is written. Values keep their `expires_at` or `ttl`, and
+those that have expired are counted and left out. Ctrl-C stops it and prints how many lines were
+written.";
 
 /// The default of `--in-flight`.
 pub(crate) const IN_FLIGHT_DEFAULT: u16 = 128;

@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 use ringdove_client::RequestError;
 use ringdove_protocol::wire::{FailureCode, FailureReason};
 
+use crate::cli::words::format_duration;
+
 /// Why a node is read-only.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadOnly {
@@ -62,7 +64,7 @@ impl Refusals {
         if self.reported.swap(true, Ordering::Relaxed) {
             return None;
         }
-        let retry_for = humantime::format_duration(self.retry_for);
+        let retry_for = format_duration(self.retry_for);
         Some(match why {
             ReadOnly::Full => format!(
                 "the node refuses writes because its disk is full. The load stops unless there is space \

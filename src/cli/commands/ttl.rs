@@ -84,7 +84,7 @@ async fn renew(
     let client = connect(common).await?;
     let (request, effect) = match expiry {
         Some(Expiry::After(ttl)) => {
-            (client.expire(&key, ttl), format!("expires in {}", humantime::format_duration(ttl)))
+            (client.expire(&key, ttl), format!("expires in {}", words::format_duration(ttl)))
         }
         Some(Expiry::At(at)) => {
             let deadline = SystemTime::UNIX_EPOCH + Duration::from_millis(at);

@@ -126,5 +126,23 @@ impl RecordError {
     }
 }
 
+impl From<NotText> for RecordError {
+    fn from(why: NotText) -> Self {
+        RecordError::NotText(why)
+    }
+}
+
+/// Checks that the key and the value of a record in line `line` are text. A value may have zero
+/// bytes, but not as its first byte: in UTF-16 and UTF-32 that is the rest of the separator.
+pub(super) fn check_text(key: &[u8], value: &[u8], line: u64) -> Result<(), NotText> {
+    if key.contains(&0) || value.starts_with(&[0]) {
+        return Err(NotText::Binary(line));
+    }
+    match [key, value].into_iter().find(|part| std::str::from_utf8(part).is_err()) {
+        Some(part) => Err(NotText::of_invalid_utf8(part, line)),
+        None => Ok(()),
+    }
+}
+
 /// A parsed record; `None` if it is blank.
 pub(super) type Parsed = Result<Option<Entry>, RecordError>;

@@ -2,7 +2,7 @@
 //! single value.
 
 use ringdove_core::storage::TypedValue;
-use ringdove_io::text::NotText;
+use ringdove_io::text;
 use ringdove_protocol::types::{Content, DataType, Decimal, list};
 use ringdove_protocol::wire::KeyTypes;
 use serde::Deserialize;
@@ -81,9 +81,7 @@ pub(super) fn is_value(bytes: &[u8]) -> bool {
 
 /// Parses a line.
 pub(super) fn entry(line: &[u8], number: u64, wanted: Wanted) -> Parsed {
-    let Ok(text) = std::str::from_utf8(line) else {
-        return Err(RecordError::NotText(NotText::of_invalid_utf8(line, number)));
-    };
+    let text = text::checked(line, number)?;
     // Files that were joined with `cat` have a byte order mark where each of them began.
     let text = text.trim_start_matches('\u{feff}');
     if text.trim().is_empty() {

@@ -35,7 +35,6 @@ pub(crate) fn is_plain_line(key: &[u8]) -> bool {
     std::str::from_utf8(key)
         .is_ok_and(|text| !text.contains(['\n', '\r', '\t', '\0']) && !text.starts_with('\u{feff}'))
         && !json::is_record(key)
-        && !text::has_signature(key)
 }
 
 /// Reads a whole text file of at most `most` bytes. Its lines end in LF.

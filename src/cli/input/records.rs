@@ -15,7 +15,7 @@ use ringdove_io::text::{LineEnds, Lines, NotText};
 use ringdove_protocol::key::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 
 use super::csv::{Cells, delimiter};
-use super::entry::{Entry, Parsed, RecordError, Wanted};
+use super::entry::{Entry, Parsed, RecordError, Wanted, check_text};
 use super::json;
 use super::table::{Columns, of_cells};
 use crate::cli::args::LinesFormat;
@@ -223,6 +223,9 @@ fn bare_cr_error(line: u64) -> RecordError {
 }
 
 fn of_key(key: Vec<u8>, number: u64, checked: bool) -> Parsed {
+    if checked && key.contains(&0) {
+        return Err(NotText::Binary(number).into());
+    }
     if checked && key.contains(&b'\r') {
         return Err(bare_cr_error(number));
     }
@@ -230,8 +233,8 @@ fn of_key(key: Vec<u8>, number: u64, checked: bool) -> Parsed {
 }
 
 fn of_key_alone(key: Vec<u8>, number: u64, checked: bool) -> Parsed {
-    if checked && std::str::from_utf8(&key).is_err() {
-        return Err(RecordError::NotText(NotText::of_invalid_utf8(&key, number)));
+    if checked {
+        check_text(&key, b"", number)?;
     }
     let why = match key.as_slice() {
         _ if !checked => None,
@@ -252,10 +255,12 @@ fn of_line(line: &[u8], number: u64, checked: bool) -> Parsed {
     if line.iter().all(u8::is_ascii_whitespace) {
         return Ok(None);
     }
-    if checked && std::str::from_utf8(line).is_err() {
-        return Err(RecordError::NotText(NotText::of_invalid_utf8(line, number)));
+    let mut parts = line.splitn(2, |byte| *byte == b'\t');
+    let (key, value) = (parts.next().unwrap_or_default(), parts.next());
+    if checked {
+        check_text(key, value.unwrap_or_default(), number)?;
     }
-    let Some(tab) = line.iter().position(|byte| *byte == b'\t') else {
+    let Some(value) = value else {
         let looks = match line {
             [b'{' | b'[', ..] => "; it looks like JSON",
             _ if line.contains(&b',') || line.contains(&b';') => "; it looks like CSV",
@@ -265,7 +270,6 @@ fn of_line(line: &[u8], number: u64, checked: bool) -> Parsed {
             "there is no tab between a key and a value{looks}"
         )));
     };
-    let (key, value) = (&line[..tab], &line[tab + 1..]);
     if checked {
         let pieces = value.split(|byte| *byte == b'\r').skip(1);
         let mut pieces = pieces.filter(|piece| !piece.is_empty()).peekable();
@@ -374,6 +378,27 @@ mod tests {
             let read = read(None, text);
             assert!(read[0].1.as_ref().is_err_and(|said| said.contains(why)), "{why}: {read:?}");
         }
+    }
+
+    #[test]
+    fn no_record_comes_of_utf16_without_a_byte_order_mark() {
+        let (tsv, csv, jsonl) = (LinesFormat::Tsv, LinesFormat::Csv, LinesFormat::Jsonl);
+        for (format, text) in [
+            (None, "a\t1\nb\t2\n"),
+            (None, "ключ\tда\nдва\tнет"),
+            (Some(tsv), "ключ\tда\r\n"),
+            (Some(csv), "ключ,да\n"),
+            (Some(jsonl), "{\"key\":\"a\",\"value\":1}\n"),
+        ] {
+            for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+                let wide = String::from_utf8(text.encode_utf16().flat_map(unit).collect());
+                let read = read(format, &wide.expect("these bytes are also UTF-8"));
+                let is_refused = |why: &String| why.contains("byte order mark");
+                assert!(read.iter().all(|it| it.1.as_ref().is_err_and(is_refused)), "{read:?}");
+            }
+        }
+        assert_eq!(read(None, "a\tb\0c"), [good(1, "a|b\0c")]);
+        assert_eq!(read(Some(LinesFormat::Lines), "a\0\t\0"), [good(1, "a\0|\0")]);
     }
 
     #[test]

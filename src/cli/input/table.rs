@@ -1,8 +1,6 @@
 //! A record as a row of a table: two cells, or the columns that a header names.
 
-use ringdove_io::text::NotText;
-
-use super::entry::{Entry, Parsed, RecordError, Wanted};
+use super::entry::{Entry, Parsed, RecordError, Wanted, check_text};
 use super::times::expiry;
 use crate::cli::words::count;
 
@@ -113,12 +111,10 @@ pub(super) fn of_cells(
     wanted: Wanted,
 ) -> Parsed {
     // Columns that are not used may hold anything.
-    let is_used = |index| columns.is_none_or(|it| index == it.key || Some(index) == it.value);
-    for (_, cell) in row.iter().enumerate().filter(|(index, _)| is_used(*index)) {
-        if std::str::from_utf8(cell).is_err() {
-            return Err(RecordError::NotText(NotText::of_invalid_utf8(cell, line)));
-        }
-    }
+    let (key, value) = columns.map_or((0, Some(1)), |it| (it.key, it.value));
+    let cell =
+        |index: Option<usize>| index.and_then(|it| row.get(it)).map_or(&[][..], Vec::as_slice);
+    check_text(cell(Some(key)), cell(value), line)?;
     if let Some(columns) = columns {
         return columns.entry(row, wanted);
     }

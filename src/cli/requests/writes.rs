@@ -140,7 +140,7 @@ pub(crate) async fn note_lookalike(
 /// The error for a write that succeeded at its level, but did not reach every replica in time.
 fn not_stable(key: &Key, unstable: &NotStable, verb: &str) -> CliError {
     let NotStable { done, after, lacking, why } = unstable;
-    let wait = humantime::format_duration(*after);
+    let wait = words::format_duration(*after);
     let what = match lacking.as_slice() {
         [] => format!(
             "{key} is {verb}, but after {wait} some replicas still lack older writes: {why}"

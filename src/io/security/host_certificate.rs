@@ -272,7 +272,7 @@ mod tests {
             (&chain, &other_key, "host.key belongs to another certificate than host.pem"),
             (&chain[..200], &key, "host.pem is invalid PEM: it is truncated"),
             (b"", &key, "host.pem has no certificate"),
-            (b"\x1f\x8b\x08\0", &key, "host.pem cannot be read: it is compressed with gzip"),
+            (b"\x1f\x8b\x08\0", &key, "host.pem cannot be read: line 1 is not UTF-8 text"),
             (&pem("CERTIFICATE", &own[..99]), &key, "certificate 1 in host.pem is corrupt"),
             (&pem("CERTIFICATE REQUEST", &own), &key, "but a section CERTIFICATE REQUEST"),
             (&chain, &pem("ENCRYPTED PRIVATE KEY", &own), "host.key has an encrypted key"),

@@ -7,7 +7,7 @@
 //!         └─ a key for tokens ── what a client may do
 //! ```
 //!
-//! Members trust each other. All cryptography is done by `aws-lc-rs`, `libcrux-ml-kem` and `rustls`.
+//! Members trust each other. All cryptography is done by `aws-lc-rs` and `rustls`.
 //! This module only derives keys, defines byte layouts, and rejects replayed datagrams.
 //!
 //! Invariant: no text that this module produces contains a secret or a token, except from the

@@ -47,7 +47,7 @@ use crate::rt::{self, TcpStream};
 const ALPN_PROTOCOLS: [&[u8]; 2] = [b"ringdove", b"http/1.1"];
 
 pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(super::random::provider())
+    Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
 fn roots(public_keys: impl IntoIterator<Item = [u8; 32]>) -> Arc<RootCertStore> {

@@ -1,15 +1,13 @@
 //! Reads every text file that users supply: tables, bulk input, settings, secrets and certificates.
 //!
-//! Byte order marks, UTF-16, and line ends of CR LF or CR come from the program that saved a file,
-//! and are not part of its text. [`decode`] reads a whole file, and [`Decoder`] one that arrives in
-//! pieces.
+//! A text is UTF-8, or UTF-16 with a byte order mark. The mark, and line ends of CR LF or CR, come
+//! from the program that saved a file, and are not part of its text.
+//! [`decode`] reads a whole file, and [`Decoder`] one that arrives in pieces.
 //!
-//! Invariant: a file is read as it was meant, or refused with its real cause and a command that
-//! converts it ([`NotText`]). Not here: raw values, which stay byte for byte, and what the text
-//! means.
+//! Invariant: a file is read as it was meant, or refused with its cause ([`NotText`]). Not here:
+//! raw values, which stay byte for byte, and what the text means.
 
 mod decoder;
-mod formats;
 mod lines;
 mod not_text;
 #[cfg(feature = "cli")]
@@ -32,23 +30,22 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
 
 /// Decodes a whole file to text without a byte order mark, for texts whose line ends are data.
 pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, NotText> {
-    // Two bytes of UTF-16 become at most three. A buffer that grew would leave copies of a secret
-    // behind.
-    let mut decoded = Zeroizing::new(Vec::with_capacity(bytes.len() / 2 * 3 + 1));
+    let mut decoded = Zeroizing::new(Vec::new());
     Decoder::default().push(bytes, true, &mut decoded)?;
-    match std::str::from_utf8(&decoded) {
-        Ok(text) => Ok(text.to_owned()),
-        Err(error) => {
-            let mut lines = Lines::new(LineEnds::Any);
-            lines.count(&decoded[..error.valid_up_to()]);
-            Err(NotText::of_invalid_utf8(&decoded, lines.number()))
-        }
-    }
+    checked(&decoded, 1).map(str::to_owned)
 }
 
-/// Whether a text that begins with these bytes is taken for a file of another format, such as PDF.
-pub fn has_signature(front: &[u8]) -> bool {
-    formats::recognise(front).is_some()
+/// Checks that decoded bytes, which begin in line `line`, are UTF-8 without a zero byte. UTF-32, and
+/// UTF-16 without a byte order mark, can be valid UTF-8, but have zero bytes.
+pub fn checked(bytes: &[u8], line: u64) -> Result<&str, NotText> {
+    let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    let text = valid.split_once('\0').map_or(valid, |(before, _)| before);
+    if text.len() == bytes.len() {
+        return Ok(text);
+    }
+    let mut lines = Lines::new(LineEnds::Any);
+    lines.count(text.as_bytes());
+    Err(NotText::of_invalid_utf8(bytes, line + lines.number() - 1))
 }
 
 #[cfg(test)]
@@ -70,8 +67,6 @@ mod tests {
                 marked.as_bytes().to_vec(),
                 utf16(&marked, u16::to_le_bytes),
                 utf16(&marked, u16::to_be_bytes),
-                utf16(&saved, u16::to_le_bytes),
-                utf16(&saved, u16::to_be_bytes),
             ] {
                 assert_eq!(decode(&bytes).as_deref(), Ok(meant), "{bytes:x?}");
                 assert_eq!(decode_keeping_line_ends(&bytes), Ok(saved.clone()), "{bytes:x?}");
@@ -86,11 +81,13 @@ mod tests {
         for (bytes, cause) in [
             (&b"a\nS\xe3o\n"[..], "line 2 is not UTF-8"),
             (b"a\rb\rS\xe3o\r", "line 3 is not UTF-8"),
-            (b"\xff\xfe\0\0a\0\0\0", "it is UTF-32"),
+            (b"\xff\xfe\0\0a\0\0\0", "line 1 is not UTF-8 text"),
+            (b"a\0\n\0", "line 1 is not UTF-8 text"),
+            (b"a\nb\0", "line 2 is not UTF-8 text"),
             (b"\xff\xfe\n\0\0\xd8a\0", "line 2 has half a character"),
             (b"\xff\xfea\0b", "line 1 has half a character"),
-            (b"\x1f\x8b\x08\0", "compressed with gzip"),
-            (b"\x28\xb5\x2f\xfd\x04", "compressed with zstd"),
+            (b"\x1f\x8b\x08\0", "binary data"),
+            (b"\x28\xb5\x2f\xfd\x04", "binary data"),
             (b"\x93\x01\0\0\xff", "binary data"),
         ] {
             let said = decode(bytes).expect_err(cause).to_string();

@@ -1,11 +1,10 @@
-//! Why a file cannot be read as text, and the command that converts it.
+//! Why a file cannot be read as text, and what the user can do about it.
 
 use std::io;
 use std::path::Path;
 
 use thiserror::Error;
 
-use super::formats::Format;
 use ringdove_protocol::shell;
 
 /// The reason why a file cannot be read as text. It never quotes the file, which may hold a secret.
@@ -14,20 +13,13 @@ pub enum NotText {
     /// A line has bytes that UTF-8 does not allow.
     #[error("line {0} is not UTF-8; it may be Windows-1252 or Latin-1")]
     Line(u64),
-    /// The file is UTF-32. The string is the command that converts it.
-    #[error("it is UTF-32")]
-    Utf32(&'static str),
     /// A line of UTF-16 has an unpaired surrogate, or ends in the middle of a code unit.
     #[error("line {0} has half a character of UTF-16")]
     Utf16(u64),
-    /// A known binary format.
-    #[error("it is {}, not plain text", .0.name)]
-    Format(Format),
-    /// A known binary format inside a gzip file.
-    #[error("it is {} inside a gzip file, not plain text", .0.name)]
-    FormatInGzip(Format),
-    /// An unknown binary format.
-    #[error("line {0} has binary data, not text")]
+    /// A line has zero bytes or control bytes, as archives, documents and wide encodings do.
+    #[error(
+        "line {0} is not UTF-8 text; it may be binary data, UTF-32, or UTF-16 without a byte order mark"
+    )]
     Binary(u64),
     /// Lines that end in CR alone, in a format in which a CR may also be data.
     #[error("line {0} has carriage returns (CR) that seem to end lines, as on old Macs")]
@@ -53,16 +45,10 @@ impl NotText {
             NotText::Line(_) => {
                 ("save it as UTF-8, or convert it", Some("iconv -f WINDOWS-1252 -t UTF-8"))
             }
-            NotText::Utf32(command) => ("save it as UTF-8, or convert it", Some(*command)),
             NotText::Utf16(_) => {
                 ("it is truncated or corrupt; copy it again, or save it as UTF-8", None)
             }
-            NotText::Format(format) => (format.advice, format.command),
-            NotText::FormatInGzip(format) if format.command == Some("tar -xOf") => {
-                (format.advice, Some("tar -xzOf"))
-            }
-            NotText::FormatInGzip(_) => ("unpack it", Some("gzip -dc <")),
-            NotText::Binary(_) => ("name a text file; decrypt or unpack this one first", None),
+            NotText::Binary(_) => ("save it as UTF-8 text, or unpack it first", None),
             NotText::BareCr(_) => ("convert its line ends", Some(r"tr '\r' '\n' <")),
             NotText::CorruptGzip => ("copy it again, or make it again", None),
         };

@@ -9,9 +9,10 @@ use std::io::{self, Chain, Cursor, Read};
 use flate2::read::MultiGzDecoder;
 
 use super::decoder::Decoder;
-use super::formats::GZIP;
 use super::not_text::NotText;
 
+/// The first bytes of a gzip file.
+const GZIP: &[u8] = b"\x1f\x8b\x08";
 /// The number of bytes read at once.
 const CHUNK_BYTES: usize = 1 << 16;
 
@@ -88,11 +89,7 @@ impl<R: Read> Reader<R> {
         self.ended = read == 0;
         self.decoded.set_position(0);
         self.decoded.get_mut().clear();
-        let pushed = self.decoder.push(&self.chunk[..read], self.ended, self.decoded.get_mut());
-        pushed.map_err(|why| match (why, &self.source) {
-            (NotText::Format(format), Source::Gzip(_)) => NotText::FormatInGzip(format).into(),
-            (why, _) => why.into(),
-        })
+        Ok(self.decoder.push(&self.chunk[..read], self.ended, self.decoded.get_mut())?)
     }
 }
 
@@ -139,7 +136,7 @@ mod tests {
         let meant = "née\n🕊";
         for bytes in [
             meant.as_bytes().to_vec(),
-            gzip(&utf16(meant, u16::to_le_bytes)),
+            gzip(&utf16(&format!("\u{feff}{meant}"), u16::to_le_bytes)),
             [gzip("née\n".as_bytes()), gzip("🕊".as_bytes())].concat(),
         ] {
             assert_eq!(read(&bytes).as_deref(), Ok(meant));

@@ -90,8 +90,9 @@ fn a_batch_in_another_encoding_is_read_or_refused_by_its_cause() {
     let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert_eq!(batch(&wide)["outcome"], "ok");
     let refused = [
-        (&b"\x1f\x8b\x08\n\n\x03"[..], "gzip"),
-        (b"\x28\xb5\x2f\xfd\x04", "zstd"),
+        (&b"\x1f\x8b\x08\0\x03"[..], "compressed"),
+        (b"{\0}\0", "UTF-16"),
+        (b"\xff\xfe{\0}", "half a character"),
         (b"{\"op\":\"get\",\"key\":\"Jos\xe9\"}", "Latin-1"),
     ];
     for (body, cause) in refused {

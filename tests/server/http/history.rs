@@ -46,7 +46,7 @@ fn a_large_collection_is_read_in_pages_and_reverted_through_any_node() {
             200
         );
     }
-    let good = humantime::format_rfc3339_millis(now());
+    let good = format!("{:.3}", jiff::Timestamp::try_from(now()).unwrap());
     assert_eq!(send(2, "DELETE /v1/kv/default/tags").status, 200);
 
     let mut names = std::collections::BTreeSet::new();

@@ -6,11 +6,9 @@ use ringdove::fuzzing::{decoded_text, expiry_time, lines_of_text};
 pub(crate) fn check(input: &[u8]) {
     let Some((length, file)) = input.split_first() else { return };
     let (piece_bytes, all_bytes) = (usize::from(*length) + 1, input.len());
-    let in_pieces = decoded_text(file, piece_bytes);
-    // In pieces, a signature behind the first line end may be missed, so only a whole file's
-    // refusal is final.
-    let Some(text) = decoded_text(file, all_bytes) else { return };
-    assert_eq!(in_pieces.as_ref(), Some(&text));
+    let text = decoded_text(file, all_bytes);
+    assert_eq!(decoded_text(file, piece_bytes), text);
+    let Some(text) = text else { return };
     let lines = lines_of_text(&text, all_bytes);
     assert_eq!(lines_of_text(&text, piece_bytes), lines);
     for line in lines.iter().filter_map(|line| std::str::from_utf8(line).ok()) {
@@ -25,6 +23,6 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         "\u{feff}née\t🕊\r\n2030-01-31T12:00:00+01:00\r+058692-11-03T12:00:00.000Z\n17 ms (no time)";
     let utf16 = |bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
     let files =
-        [text.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), b"PK\x03\x04".to_vec()];
+        [text.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), b"\xff\xfe\0\xd8".to_vec()];
     files.map(|file: Vec<u8>| [vec![2], file].concat()).into()
 }

@@ -3,7 +3,7 @@
 use std::io::{BufReader, Stdin};
 
 use clap::CommandFactory;
-use ringdove_io::text::{LineEnds, Lines, NotText, Reader};
+use ringdove_io::text::{self, LineEnds, Lines, Reader};
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -57,9 +57,9 @@ impl Prompt {
                 let Some(line) = read.map_err(|error| read_error(None, &error, state))? else {
                     return Ok(PromptInput::End);
                 };
-                String::from_utf8(line).map(PromptInput::Line).map_err(|error| {
-                    not_text(None, &NotText::of_invalid_utf8(error.as_bytes(), number), state)
-                })
+                let line =
+                    text::checked(&line, number).map_err(|why| not_text(None, &why, state))?;
+                Ok(PromptInput::Line(line.to_owned()))
             }
             Prompt::Editor(editor) => match editor.readline(prompt) {
                 Ok(line) => {

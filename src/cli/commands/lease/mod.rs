@@ -19,6 +19,7 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::render::{self, key_command};
+use crate::cli::words::format_duration;
 
 /// Runs one of the commands on a lease.
 pub(crate) async fn lease(
@@ -73,7 +74,7 @@ async fn renew(
     let advice = "repeat the command, and until then rely only on the earlier TTL";
     match renewal.map_err(|error| change_error(&key, error, "renewed", advice))? {
         LeaseRenewal::Renewed(grant) => {
-            let (ok, ttl) = (output.paint.good("ok"), humantime::format_duration(ttl));
+            let (ok, ttl) = (output.paint.good("ok"), format_duration(ttl));
             print_grant(grant, &format!("{ok} renewed for {ttl}\n"), output);
             Ok(Exit::Ok)
         }

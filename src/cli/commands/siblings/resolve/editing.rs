@@ -154,8 +154,8 @@ pub(super) fn kept_in(draft: &Draft) -> String {
 /// Decodes the text that an editor saved.
 fn saved_text(saved: &[u8], shown: &NumberedValues) -> Result<String, NotText> {
     text::decode_keeping_line_ends(saved).or_else(|why| {
-        // The siblings themselves may be in a format such as RTF, which an editor shows as text.
-        let is_alike = |value: &LiveValue| text::decode(&value.bytes).as_ref() == Err(&why);
+        // Zero bytes are no sign of another encoding if the siblings themselves have some.
+        let is_alike = |value: &LiveValue| value.bytes.contains(&0);
         let text = std::str::from_utf8(saved).ok().filter(|_| shown.values.iter().any(is_alike));
         text.map(str::to_owned).ok_or(why)
     })

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::cli::args::ResolveArgs;
 use crate::cli::render::LiveValue;
-use crate::cli::words::time;
+use crate::cli::words::{format_duration, time};
 
 /// The deadline that the new value inherits from `sources`, in milliseconds since 1970.
 pub(super) fn inherited(sources: &[LiveValue]) -> Option<u64> {
@@ -40,7 +40,7 @@ pub(super) fn note(siblings: &[LiveValue], picked: bool, deadline: Option<u64>) 
 
 /// The TTL flags of this command, to be repeated in a suggested command that continues it.
 pub(super) fn flags(args: &ResolveArgs) -> String {
-    let typed = |ttl: Duration| humantime::format_duration(ttl).to_string().replace(' ', "");
+    let typed = |ttl: Duration| format_duration(ttl).replace(' ', "");
     match args.ttl {
         Some(ttl) => format!(" --ttl {}", typed(ttl)),
         None if args.no_ttl => " --no-ttl".to_owned(),
