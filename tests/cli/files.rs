@@ -120,6 +120,9 @@ fn what_is_of_another_form_is_refused_before_anything_is_written() {
         assert!(told.err.contains("state: nothing was sent\n"), "{name}: {}", told.err);
         peer.run(&["get", "a"]).with(3);
     }
+    let archive = b"name\0\0\0a\t1\nb\t2\n";
+    let told = peer.fed(&["put", "--lines", "-", "--format", "tsv"], archive).with(2);
+    assert!(told.err.contains(binary), "{}", told.err);
     // A pipe is not checked to its end before the first line is sent.
     let cut = peer.fed(&["put", "--lines", "-"], &wide[..wide.len() - 1]);
     assert!(cut.code != 0 && cut.err.contains("line 2 has half a character"), "{}", cut.err);

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
 use indicatif::ProgressBar;
-use ringdove_io::text::Reader;
+use ringdove_io::text::{self, NotText, Reader};
 
 use super::{AS_SAID, LineSource, NOTHING_SENT};
 use crate::cli::args::{LinesArgs, LinesFormat};
@@ -92,6 +92,12 @@ impl Source {
             // The buffer may end inside a quoted cell, even after a line end, so rows are not
             // checked.
             let cells = matches!(form.args.format, Some(LinesFormat::Tsv | LinesFormat::Csv));
+            // Further on, an archive may have pieces that pass for rows.
+            let first_line = front.split(|byte| b"\n\r".contains(byte)).next().unwrap_or_default();
+            if cells && let Err(why @ NotText::Binary(_)) = text::checked(first_line, 1) {
+                let objection = Some((why.to_string(), Objection::NotText(why)));
+                return Ok((self, Preflight { objection, notes: Vec::new() }));
+            }
             match form.records(&front[..if cells { 0 } else { whole }])? {
                 Ok(mut records) => input::preflight(&mut records, stop)?,
                 Err(invalid) => of_form(invalid),

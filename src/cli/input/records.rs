@@ -78,6 +78,8 @@ impl<R: BufRead> Records<R> {
                     used = said;
                     Syntax::Cells(Box::new(Cells::new(delimiter, LINE_BYTES_MAX)))
                 }
+                // In UTF-16, half of a letter may look like a separator.
+                Err(_) if front.contains(&0) => return Ok(Err(NotText::Binary(1).into())),
                 Err(why) => {
                     let next = "write `sep=,` or `sep=;` as a line above it";
                     return Ok(Err(RecordError::WrongFormat(format!("line 1: {why}; {next}"))));
