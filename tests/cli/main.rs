@@ -21,6 +21,7 @@ mod data_types;
 mod descriptors;
 mod failover;
 mod files;
+mod fixtures;
 mod help;
 mod history;
 mod imports;
