@@ -9,6 +9,8 @@ RINGDOVE=$OLD
 # shellcheck source=tools/peers.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../tools/peers.sh"
 cd "$HOME_DIR" || exit
+set -o errtrace
+trap 'echo "${BASH_SOURCE[0]}:$LINENO failed: $BASH_COMMAND" >&2' ERR
 
 # expect WHAT EXPECTED COMMAND ...: compares the output of a command, which may fail.
 expect() {
