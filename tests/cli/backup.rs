@@ -52,7 +52,7 @@ fn a_backup_of_a_running_node_is_checked_and_restored() {
 fn from_the_future(note: &Path) {
     let mut bytes = fs::read(note).expect("a note");
     let format = bytes.windows(6).position(|part| part == b"format").expect("a field") + 6;
-    bytes[format] = 9;
+    bytes[format] = 10;
     let crc = crc32c::crc32c_append(crc32c::crc32c(&bytes[..12]), &bytes[16..]);
     bytes[12..16].copy_from_slice(&crc.to_le_bytes());
     fs::write(note, bytes).expect("written");
@@ -72,7 +72,7 @@ fn notes_are_shown_and_those_of_a_later_release_are_not_called_whole() {
     run(&["verify", &path("data")]).with(0);
     from_the_future(&home.path().join("data/node.note"));
     let told = run(&["verify", &path("data")]).with(1).err;
-    assert!(told.contains("the directory has format 9"), "{told}");
+    assert!(told.contains("the directory has format 10"), "{told}");
 }
 
 #[test]

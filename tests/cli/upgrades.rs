@@ -76,7 +76,7 @@ fn a_held_switch_keeps_the_old_format_until_the_hold_ends() {
     assert_eq!(ann.stop(), 0);
     let ann = start(0, &[]);
     until_switched(&bob);
-    assert_eq!(bob.run(&["set", "members", "tags"]).with(0).out, "tea\n");
+    assert_eq!(bob.run(&["set", "list", "tags"]).with(0).out, "tea\n");
     assert_eq!((ann.stop(), bob.stop()), (0, 0));
     assert_eq!([format_of(&data[0]), format_of(&data[1])], [NEWEST_FORMAT; 2]);
 

@@ -15,8 +15,8 @@ case ${3:-} in
     *) echo "unknown argument: $3" >&2; exit 2 ;;
 esac
 
-# The names and contents of all files in a directory.
-fingerprint() { find "$1" | sort | cksum && find "$1" -type f -exec cksum {} + | sort; }
+# The names and contents of all files in a directory, but for the space that a node reserves when it locks one.
+fingerprint() { find "$1" ! -name notes.spare | sort | cksum && find "$1" -type f ! -name notes.spare -exec cksum {} + | sort; }
 # new_refuses PATTERN FLAG ...: the new release does not start on ann's directory, and leaves it as it is.
 new_refuses() {
     local before

@@ -183,12 +183,12 @@ fn a_copy_has_all_that_was_synced_before_it_began_whatever_the_node_does_meanwhi
 }
 
 #[test]
-fn the_runs_and_key_files_of_a_data_directory_are_counted() {
+fn the_runs_of_a_data_directory_are_counted() {
     let home = tempfile::tempdir().expect("a directory");
     written(home.path());
     let log = home.path().join("shard-0");
     fs::write(log.join(names::run_file(1)), [0; 700]).expect("there is room");
-    fs::write(log.join("00000001.run"), [0; 50]).expect("there is room");
+    fs::write(log.join(names::run_file(2)), [0; 50]).expect("there is room");
     assert_eq!(index_file_bytes(home.path()), 750);
 }
 

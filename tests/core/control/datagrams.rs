@@ -1,8 +1,8 @@
 //! The encoding of datagrams and of the control file: golden vectors, corrupted bytes and random
 //! bytes.
 //!
-//! `RINGDOVE_WRITE_VECTORS=1 cargo test --test control` rewrites the frozen files. Review the
-//! difference: a change to a released format is always wrong.
+//! `RINGDOVE_WRITE_VECTORS=1 cargo test-optimised --test control` rewrites the frozen files.
+//! Review the difference: a change to a released format is always wrong.
 
 use std::fmt::Write;
 use std::net::SocketAddr;
@@ -41,6 +41,14 @@ fn card() -> FounderInfo {
 }
 
 /// The hello of the golden vectors. Tests change the fields that they are about.
+fn of_this_release(stage: FoundingStage) -> Hello {
+    let newest = ringdove_protocol::ring::PROTOCOL_MAX;
+    Hello {
+        protocols: Protocols { speaks: newest, offers: newest, ..Protocols::default() },
+        ..hello(stage)
+    }
+}
+
 fn hello(stage: FoundingStage) -> Hello {
     Hello {
         answer: false,
@@ -571,7 +579,7 @@ fn nothing_is_sent_before_the_boot_counter_is_on_the_disk() {
     let state = ControlState::new(&mut ChaCha8Rng::seed_from_u64(1));
     let mut machine = Control::new(config, state, 1).expect("a fine configuration");
     let mut effects = Vec::new();
-    let hello = Datagram::Hello(hello(FoundingStage::Gathering)).encode();
+    let hello = Datagram::Hello(of_this_release(FoundingStage::Gathering)).encode();
     for tick in 0..20 {
         machine.step(
             seconds(f64::from(tick)),
@@ -622,7 +630,7 @@ fn a_joining_node_asks_the_last_leader_that_was_named() {
     machine.step(seconds(0.1), Event::Persisted(1), &mut effects);
     let leaders: Vec<SocketAddr> = (20..40).rev().map(addr).collect();
     for leader in &leaders {
-        let founded = hello(FoundingStage::Founded { cluster, proposal: 1, ring: 1 });
+        let founded = of_this_release(FoundingStage::Founded { cluster, proposal: 1, ring: 1 });
         let named = Hello { answer: true, leader: Some(*leader), ..founded };
         let bytes = Datagram::Hello(named).encode();
         machine.step(seconds(0.2), Event::Datagram(addr(1), bytes), &mut effects);

@@ -241,9 +241,11 @@ fn an_old_release_on_a_backup_from_before_the_switch_is_refused() {
 
 /// Three stopped members whose ring has a protocol that this release does not speak.
 fn too_old_for_a_rolling_upgrade(seed: u64, protocol: u16) -> Net {
-    let mut net = founded(seed, &[Release::Old; 3]);
+    let mut net = Net::members(seed, 3, 3);
     for place in 0..3 {
         net.kill(place);
+        net.observer.old.push(place);
+        net.nodes[place].holds_protocol = true;
         net.nodes[place].disk.ring.iter_mut().for_each(|ring| ring.protocol = protocol);
         assert!(net.nodes[place].disk.is_too_old_for_rolling_upgrade());
     }

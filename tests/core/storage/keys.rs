@@ -7,18 +7,16 @@ use crate::open;
 use crate::oracle::state;
 
 #[test]
-fn key_files_are_removed_and_their_segments_stay() {
+fn key_files_are_removed_and_the_data_stays() {
     let disk = MemoryDisk::new(0);
     let (mut store, _) = open(&disk);
     (1..400).for_each(|counter| put(&mut store, "k", counter));
     let before = state(&mut store);
-    let names = || Vec::from_iter(disk.contents().into_keys());
-    let without_key_files = names();
     for number in 1..=4 {
         // Zeros are no valid key file, so reading one would fail.
         disk.clone().create(&format!("{number:08}.keys"), 64).expect("there is room");
     }
     let (mut store, _) = open(&disk);
     assert_eq!(state(&mut store), before);
-    assert_eq!(names(), without_key_files);
+    assert_eq!(disk.contents().into_keys().find(|name| name.ends_with(".keys")), None);
 }

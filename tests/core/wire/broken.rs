@@ -292,36 +292,6 @@ fn greetings_and_messages_do_not_stand_in_for_each_other() {
         let greets = matches!(kind.way(), Way::Opening | Way::Opened);
         let controls = kind.way() == Way::Control;
         let unless = |fits: bool| (!fits).then_some(WireError::OutOfPlace { kind });
-        assert_eq!(
-            Frame::<Payload>::decode(header, &body).err(),
-            unless(
-                !greets
-                    && !controls
-                    && ![
-                        Kind::Operation,
-                        Kind::Cluster,
-                        Kind::Policies,
-                        Kind::ClusterAnswer,
-                        Kind::Results,
-                        Kind::Watched,
-                        Kind::ReadJournal,
-                        Kind::JournalPage,
-                        Kind::EndWait,
-                        Kind::Confirm,
-                        Kind::Confirmed,
-                        Kind::CommandBatch,
-                        Kind::ReplyBatch,
-                        Kind::Time,
-                        Kind::Copy,
-                        Kind::Activity,
-                        Kind::WriteBatch,
-                        Kind::Publish,
-                        Kind::Relay,
-                        Kind::Relayed
-                    ]
-                    .contains(&kind)
-            )
-        );
         let as_payload = Frame::<Payload>::decode(header, &body);
         assert_eq!(as_payload.err(), unless(!greets && !controls));
         let as_request = Frame::<Request>::decode(header, &body);

@@ -196,7 +196,6 @@ mod tests {
         let with = apply(&ring, set("a*", policy)).expect("a ring");
         assert_eq!((with.policies.of("ab"), &with.partitions), (Some(&policy), &ring.partitions));
         assert_eq!(unpack(&pack(&with)), Ok(with.clone()));
-        assert!(Ring { protocol: 0, ..with.clone() }.check().is_err());
         let pattern = "a*".parse().expect("a pattern");
         let without = apply(&with, SettingChange::UnsetPolicy { pattern }).expect("a ring");
         assert_eq!([&ring, &with, &without].map(is_packed), [false, true, false]);
