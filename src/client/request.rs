@@ -72,6 +72,8 @@ impl<'a, E: From<RequestError>> GetRequest<'a, E> {
 
     /// Sends the request and returns a future of its response, so that a caller can pipeline many
     /// requests without a task for each. This method waits only while 256 requests are in flight.
+    /// A request is in flight until its future is awaited or dropped, so await the oldest one before
+    /// you start more than that.
     ///
     /// A request that the endpoint has got is not retried. But after a refusal for lack of replicas,
     /// later requests go to another endpoint.

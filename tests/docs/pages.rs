@@ -197,7 +197,7 @@ pub fn play(name: &str, needs: &str) {
         .current_dir(home.path())
         .stdin(Stdio::null());
     let printed = output_of(&mut shell);
-    // `cargo test --test docs -- --nocapture` shows what a reader would see.
+    // `cargo test-optimised --test docs -- --nocapture` shows what a reader would see.
     println!("{printed}");
     script.check(&page, &printed);
 }

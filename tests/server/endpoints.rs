@@ -75,7 +75,6 @@ fn clients_move_on_from_a_node_that_is_cut_off() {
     let text = error.to_string();
     assert_eq!(text.matches("available").count(), 1, "{text}");
     assert!(text.ends_with("call `.available()` on this request"), "{text}");
-    assert_eq!(RequestError::from(error).to_string(), text);
 }
 
 #[test]
@@ -118,7 +117,7 @@ fn one_endpoint_is_enough_unless_the_client_is_restricted_to_it() {
 
     cluster.nodes[0].take().unwrap().kill();
     assert_eq!(values(&get(&dead, "k", Level::Quorum).unwrap()), ["v"]);
-    let error = RequestError::from(get(&restricted, "k", Level::One).unwrap_err());
+    let error = get(&restricted, "k", Level::One).unwrap_err();
     let RequestError::Unreachable { tried, .. } = error else { panic!("{error}") };
     assert_eq!(tried.len(), 1);
 }

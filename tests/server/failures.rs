@@ -8,10 +8,10 @@ use super::{Cluster, key};
 #[test]
 fn a_reason_keeps_its_fields_through_every_node() {
     // With four members and three replicas, one node forwards each key.
-    let cluster = Cluster::start(&[1, 1, 1, 1]);
+    let cluster = Cluster::shared_of_four();
     for node in 0..4 {
         let client = cluster.client(node);
-        match rt::block_on(client.get(&key("ann")).level(Level::Count(9)).send()) {
+        match rt::block_on(client.get(&cluster.key("ann")).level(Level::Count(9)).send()) {
             Err(RequestError::Refused(FailureReason::LevelTooHigh {
                 level: Level::Count(9),
                 needed: 9,

@@ -140,7 +140,8 @@ fn a_majority_that_was_gone_for_good_comes_back_with_what_only_it_had() {
         let left = vec!["n0".to_owned(), "n1".to_owned()];
         match rt::block_on(cluster.client(0).ask(Question::Force { left })) {
             Ok(Answer::Changed(_)) => Ok(()),
-            other => Err(format!("{other:?}")),
+            Ok(other) => panic!("{other:?}"),
+            Err(error) => Err(error.to_string()),
         }
     };
     eventually("n2 is heard", || match force(&cluster) {

@@ -92,9 +92,9 @@ fn more_values_expire_than_a_small_cache_has_room_to_list() {
 #[test]
 fn every_node_names_the_one_that_takes_no_new_keys() {
     let mut cluster = Cluster::start(&[1, 1]);
-    cluster.restart_with_failing_index(1, 8_000);
+    cluster.restart_with_failing_index(1);
     let (first, second) = (cluster.client(0), cluster.client(1));
-    for number in 0..150 {
+    for number in 0..2_000 {
         put(&first, &format!("k{number}"), "v", Level::One);
     }
     for (node, limit) in [(0, "all memory"), (1, "MiB of memory")] {

@@ -118,6 +118,17 @@ pub fn encoded(command: &[impl AsRef<[u8]>]) -> Vec<u8> {
 /// A client that can send several commands before it reads the replies.
 pub struct Redis(pub BufReader<TcpStream>);
 
+impl Cluster {
+    /// A connection to a node that works in the test's bucket.
+    pub fn redis(&self, addr: SocketAddr) -> Redis {
+        let mut redis = Redis::to(addr);
+        if self.bucket != ringdove::key::DEFAULT_BUCKET {
+            assert_eq!(redis.ask(&format!("RD.BUCKET {}", self.bucket)).text(), self.bucket);
+        }
+        redis
+    }
+}
+
 impl Redis {
     pub fn to(addr: SocketAddr) -> Self {
         let stream = TcpStream::connect(addr).unwrap();
@@ -361,10 +372,10 @@ fn keys_are_scanned_in_pages_until_the_cursor_is_0() {
 
 #[test]
 fn pipelined_commands_take_effect_in_order() {
-    let cluster = Cluster::start(&[2, 2, 2, 2]);
+    let cluster = Cluster::shared_of_four();
     // Of four nodes with three replicas of each key, one has to forward.
     for addr in &cluster.addrs {
-        let mut redis = Redis::to(*addr);
+        let mut redis = cluster.redis(*addr);
         for round in 0..20 {
             let value = format!("{round}");
             let value = value.as_bytes();
@@ -527,8 +538,8 @@ fn half_a_command_costs_nothing_until_the_rest_comes() {
 
 #[test]
 fn many_large_values_can_be_read_at_once() {
-    let cluster = Cluster::start(&[1, 1, 1]);
-    let mut redis = Redis::to(cluster.addrs[0]);
+    let cluster = Cluster::shared();
+    let mut redis = cluster.redis(cluster.addrs[0]);
     let value = vec![b'v'; 1 << 20];
     redis.send(&[b"SET", b"large", &value]);
     assert_eq!(redis.reply(), Reply::Simple("OK".to_owned()));

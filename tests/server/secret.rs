@@ -318,6 +318,7 @@ fn no_request_fails_while_a_node_gives_up_an_old_secret() {
 fn with_a_file_each(secret: &ClusterSecret, lasts: [&str; 3]) -> (Cluster, [TempDir; 3]) {
     let homes = lasts.map(|_| tempfile::tempdir().unwrap());
     let mut cluster = Cluster {
+        bucket: ringdove::key::DEFAULT_BUCKET.to_owned(),
         common: node_config(""),
         directory: tempfile::tempdir().unwrap(),
         addrs: homes.iter().map(|_| super::free_addr()).collect(),

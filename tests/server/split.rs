@@ -2,8 +2,8 @@
 //! or a firewall forgets connections.
 //!
 //! Every node has an address on a bridge; in a cut, `iptables` silently drops every packet between
-//! two nodes. This needs root, as network namespaces do: `cargo test --test server -- --ignored
-//! split`. All of it is inside namespaces that the test creates and removes.
+//! two nodes. This needs root, as network namespaces do: `cargo test-optimised --test server --
+//! --ignored split`. All of it is inside namespaces that the test creates and removes.
 
 mod sites;
 mod types;

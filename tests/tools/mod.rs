@@ -1,8 +1,13 @@
-//! Helpers for the tests with real processes: deadlines, free ports, and third-party programs.
+//! Helpers for the tests with real processes: deadlines, free ports, clusters, and third-party programs.
 //!
 //! `.ci/programs` installs those programs; no test does.
 
 #![allow(dead_code, reason = "no test binary that includes this file needs all of it")]
+
+#[allow(clippy::unwrap_used, reason = "a failure ends the test")]
+pub mod cluster;
+#[allow(clippy::unwrap_used, reason = "a failure ends the test")]
+mod shared;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

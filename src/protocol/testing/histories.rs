@@ -6,8 +6,7 @@
 //! | `more` | `.ci/run` | one in 20 |
 //! | `all` | `.ci/soak` | all, and the tests check that these covered all intended cases |
 //!
-//! Scripts and tests with real processes always run, and from `more` on so does every regression
-//! seed.
+//! Scripts always run, and from `more` on so does every regression seed.
 
 use std::ops::Range;
 

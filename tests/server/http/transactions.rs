@@ -61,7 +61,7 @@ fn a_plain_write_that_would_leave_a_sibling_is_refused() {
 
 #[test]
 fn the_rust_client_commits_all_writes_or_none() {
-    let cluster = Cluster::start(&[1, 2, 1]);
+    let cluster = Cluster::shared();
     let client = cluster.client(1);
     for bucket in BUCKETS {
         rt::block_on(async {

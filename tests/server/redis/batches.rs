@@ -288,8 +288,8 @@ fn a_node_that_has_missed_writes_gives_no_stale_reply() {
 
 #[test]
 fn a_reply_that_is_too_long_for_a_batch_keeps_its_place() {
-    let cluster = Cluster::start(&[2, 1, 1, 1]);
-    let mut redis = Redis::to(cluster.addrs[0]);
+    let cluster = Cluster::shared_of_four();
+    let mut redis = cluster.redis(cluster.addrs[0]);
     let large = "x".repeat(100_000);
     redis.pipeline(&[
         format!("SET large {large}"),
@@ -304,8 +304,8 @@ fn a_reply_that_is_too_long_for_a_batch_keeps_its_place() {
 
 #[test]
 fn a_change_of_a_ttl_that_is_too_large_for_a_batch_is_declined_before_it_writes() {
-    let cluster = Cluster::start(&[2, 1, 1]);
-    let mut redis = Redis::to(cluster.addrs[0]);
+    let cluster = Cluster::shared();
+    let mut redis = cluster.redis(cluster.addrs[0]);
     let members = String::from_iter((0..3000).map(|it| format!(" {it}")));
     redis.pipeline(&[format!("SADD set{members}")]);
     // These lie around the longest reply of a batch.
@@ -313,7 +313,7 @@ fn a_change_of_a_ttl_that_is_too_large_for_a_batch_is_declined_before_it_writes(
         let value = "x".repeat(bytes);
         redis.pipeline(&[format!("SET large {value}")]);
         assert_eq!(
-            Redis::to(cluster.addrs[0]).pipeline(&["GETEX large EX 900"]),
+            cluster.redis(cluster.addrs[0]).pipeline(&["GETEX large EX 900"]),
             [Reply::bulk(&value)]
         );
     }

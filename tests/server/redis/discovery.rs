@@ -158,8 +158,8 @@ fn a_node_without_memory_for_keys_is_not_the_primary() {
     let mut cluster = Cluster::start(&[2, 2, 2]);
     let order = order(&cluster);
     let [a, b, c] = order.map(|node| cluster.addrs[node]);
-    cluster.restart_with_failing_index(order[0], 8_000);
-    Redis::to(b).pipeline(&Vec::from_iter((0..400).map(|number| format!("SET k{number} v"))));
+    cluster.restart_with_failing_index(order[0]);
+    Redis::to(b).pipeline(&Vec::from_iter((0..4_000).map(|number| format!("SET k{number} v"))));
     wait_until_named(a, &[b, c, a]);
     wait_until_named(c, &[b, c]);
 }

@@ -14,8 +14,8 @@ fn acquire(redis: &mut Redis, arguments: &str) -> Option<i64> {
 
 #[test]
 fn only_the_fencing_number_renews_and_releases_a_lease() {
-    let cluster = Cluster::start(&[1, 2, 1, 1]);
-    let [mut ann, mut bob] = [0, 3].map(|node| Redis::to(cluster.addrs[node]));
+    let cluster = Cluster::shared_of_four();
+    let [mut ann, mut bob] = [0, 3].map(|node| cluster.redis(cluster.addrs[node]));
     assert_eq!(ann.ask("RD.LEASE INSPECT job"), Reply::Null);
     let fence = acquire(&mut ann, "job 3600000 ann").unwrap();
     assert_eq!(acquire(&mut bob, "job 3600000 ann"), None);

@@ -40,8 +40,8 @@ fn mset(count: usize) -> String {
 
 #[test]
 fn later_commands_wait_for_one_of_many_keys_and_for_a_list() {
-    let cluster = Cluster::start(&[2, 1, 2]);
-    let mut redis = Redis::to(cluster.addrs[0]);
+    let cluster = Cluster::shared();
+    let mut redis = cluster.redis(cluster.addrs[0]);
     // The keys of the first are tracked one by one, and the second runs alone.
     for count in [100, 300] {
         let names: String = (0..count).map(|key| format!(" k{key}")).collect();
@@ -75,7 +75,7 @@ fn each_command_has_one_reply_after_a_series_of_writes_in_every_kind_of_bucket()
 #[test]
 fn a_command_that_was_done_in_part_does_not_say_that_nothing_was_written() {
     let mut cluster = Cluster::start(&[1]);
-    cluster.restart_with_failing_index(0, 20_000);
+    cluster.restart_with_failing_index(0);
     let mut redis = Redis::to(cluster.addrs[0]);
     let partly = redis.ask(&mset(2_000)).text();
     assert!(partly.starts_with("UNKNOWN") && partly.contains("key-memory"), "{partly}");

@@ -25,7 +25,7 @@ fn coordinators(cluster: &Cluster, command: &str) -> Vec<usize> {
 
 #[test]
 fn increments_through_all_nodes_give_distinct_numbers() {
-    let cluster = Cluster::start(&[1, 2, 1, 1]);
+    let cluster = Cluster::shared_of_four();
     let numbers = race(&cluster, |_, mut redis| {
         let increment = |_| match redis.ask("INCR id") {
             Reply::Number(number) => number,

@@ -1,7 +1,6 @@
 //! Changing a TTL beside other commands, through different nodes: it never revives, copies or hides
 //! a value.
 
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 
@@ -12,13 +11,13 @@ use crate::{Cluster, get, values};
 
 /// Runs a command while a client at each of these nodes keeps renewing a key, and until each has
 /// renewed it once more.
-fn beside_renewals(nodes: &[SocketAddr], key: &str, command: impl FnOnce()) {
+fn beside_renewals(cluster: &Cluster, key: &str, command: impl FnOnce()) {
     let (done, (began, all_began)) = (&AtomicBool::new(false), mpsc::channel());
     std::thread::scope(|scope| {
-        for addr in nodes {
+        for addr in &cluster.addrs {
             let began = began.clone();
             scope.spawn(move || {
-                let mut redis = Redis::to(*addr);
+                let mut redis = cluster.redis(*addr);
                 for round in 0..100_000 {
                     let is_last = done.load(Ordering::SeqCst);
                     let reply = redis.ask(&format!("EXPIRE {key} 1000"));
@@ -33,7 +32,7 @@ fn beside_renewals(nodes: &[SocketAddr], key: &str, command: impl FnOnce()) {
             });
         }
         drop(began);
-        all_began.iter().take(nodes.len()).for_each(drop);
+        all_began.iter().take(cluster.addrs.len()).for_each(drop);
         command();
         done.store(true, Ordering::SeqCst);
     });
@@ -46,11 +45,11 @@ fn a_renewal_undoes_no_delete_and_no_set() {
     for round in 0..10 {
         let key = format!("session:{round}");
         assert_eq!(redis.ask(&format!("SET {key} ann EX 1000")).text(), "OK");
-        beside_renewals(&cluster.addrs, &key, || {
+        beside_renewals(&cluster, &key, || {
             assert_eq!(redis.ask(&format!("SET {key} bob EX 1000")).text(), "OK");
         });
         assert_eq!(values(&get(&cluster.client(1), &key, Level::All).unwrap()), ["bob"]);
-        beside_renewals(&cluster.addrs, &key, || {
+        beside_renewals(&cluster, &key, || {
             assert_eq!(redis.ask(&format!("DEL {key}")), Reply::Number(1));
         });
         assert_eq!(values(&get(&cluster.client(2), &key, Level::All).unwrap()), [""; 0]);

@@ -30,12 +30,12 @@ fn bulks(words: &str) -> Reply {
 }
 
 fn client(cluster: &Cluster, node: usize) -> Redis {
-    Redis::to(cluster.addrs[node])
+    cluster.redis(cluster.addrs[node])
 }
 
 #[test]
 fn a_script_sees_its_own_writes_on_every_type() {
-    let cluster = Cluster::start(&[2, 1, 1, 1]);
+    let cluster = Cluster::shared_of_four();
     let table = [
         (
             "call('SET', 0, 'EX', 60, 'NX') call('INCRBY', 5) return {call('GET'), '' .. call('TTL')}",
@@ -151,7 +151,7 @@ fn each_node_has_a_bounded_cache_for_all_its_clients() {
 
 #[test]
 fn concurrent_scripts_through_three_nodes_lose_no_update() {
-    let cluster = Cluster::start(&[1, 2, 1]);
+    let cluster = Cluster::shared();
     let clients = Vec::from_iter((0..6).map(|number| client(&cluster, number % 3)));
     let threads = Vec::from_iter(clients.into_iter().map(|mut redis| {
         std::thread::spawn(move || {

@@ -12,7 +12,7 @@ pub fn race<T: Send>(cluster: &Cluster, client: impl Fn(usize, Redis) -> T + Syn
     let (addrs, client) = (cluster.addrs.iter().chain(&cluster.addrs).enumerate(), &client);
     thread::scope(|scope| {
         let spawn = |(number, addr): (usize, &_)| {
-            let redis = Redis::to(*addr);
+            let redis = cluster.redis(*addr);
             scope.spawn(move || client(number, redis))
         };
         Vec::from_iter(addrs.map(spawn)).into_iter().map(|it| it.join().unwrap()).collect()
@@ -29,7 +29,7 @@ pub fn assert_begins(reply: &Reply, begins: &str) {
 
 #[test]
 fn conditions_on_a_value_decide_whether_a_key_is_written() {
-    let cluster = Cluster::start(&[1, 2, 1, 1]);
+    let cluster = Cluster::shared_of_four();
     let (number, bulk) = (Reply::Number, Reply::bulk);
     let table = [
         ("SET a 1 IFEQ 1", Reply::Null),
@@ -49,9 +49,9 @@ fn conditions_on_a_value_decide_whether_a_key_is_written() {
     ];
     // One of the four nodes is no replica of the key.
     for ((command, expected), addr) in table.into_iter().zip(cluster.addrs.iter().cycle()) {
-        assert_eq!(Redis::to(*addr).ask(command), expected, "{command}");
+        assert_eq!(cluster.redis(*addr).ask(command), expected, "{command}");
     }
-    let mut redis = Redis::to(cluster.addrs[0]);
+    let mut redis = cluster.redis(cluster.addrs[0]);
     redis.pipeline(&["RD.SET b tea BLIND", "RD.SET b jam BLIND", "SADD c d"]);
     assert_begins(&redis.ask("DELIFEQ b jam"), "CONFLICT");
     assert_begins(&redis.ask("DELIFEQ c d"), "WRONGTYPE");
@@ -60,12 +60,12 @@ fn conditions_on_a_value_decide_whether_a_key_is_written() {
 
 #[test]
 fn one_of_the_clients_that_race_for_a_name_gets_it() {
-    let cluster = Cluster::start(&[1, 2, 1]);
+    let cluster = Cluster::shared();
     let won = race(&cluster, |client, mut redis| {
         let claims = Vec::from_iter((0..40).map(|name| format!("SET name{name} {client} NX")));
         redis.pipeline(&claims)
     });
-    let mut redis = Redis::to(cluster.addrs[0]);
+    let mut redis = cluster.redis(cluster.addrs[0]);
     for name in 0..40 {
         let holder: usize = redis.ask(&format!("GET name{name}")).text().parse().unwrap();
         for (client, replies) in won.iter().enumerate() {
@@ -76,8 +76,8 @@ fn one_of_the_clients_that_race_for_a_name_gets_it() {
 
 #[test]
 fn each_member_and_each_value_is_taken_once() {
-    let cluster = Cluster::start(&[1, 2, 1]);
-    let mut redis = Redis::to(cluster.addrs[0]);
+    let cluster = Cluster::shared();
+    let mut redis = cluster.redis(cluster.addrs[0]);
     for job in 0..30 {
         let writes = [format!("SADD set s{job}"), format!("ZADD queue {job} z{job}")];
         redis.pipeline(&[&writes[..], &[format!("SET key{job} v{job}")]].concat());
@@ -100,8 +100,8 @@ fn each_member_and_each_value_is_taken_once() {
 
 #[test]
 fn watched_transactions_lose_no_update() {
-    let cluster = Cluster::start(&[1, 1, 2]);
-    Redis::to(cluster.addrs[0]).ask("SET total 0");
+    let cluster = Cluster::shared();
+    cluster.redis(cluster.addrs[0]).ask("SET total 0");
     race(&cluster, |_, mut redis| {
         let mut adds_one = || {
             let read = redis.pipeline(&["WATCH total", "GET total"]);
@@ -114,13 +114,13 @@ fn watched_transactions_lose_no_update() {
         };
         assert_eq!((0..1_000).filter(|_| adds_one()).take(5).count(), 5);
     });
-    assert_eq!(Redis::to(cluster.addrs[1]).ask("GET total").text(), "30");
+    assert_eq!(cluster.redis(cluster.addrs[1]).ask("GET total").text(), "30");
 }
 
 #[test]
 fn a_watch_notices_every_kind_of_write_and_guards_only_its_key() {
-    let cluster = Cluster::start(&[1, 1, 1]);
-    let [mut watcher, mut other] = [0, 1].map(|node| Redis::to(cluster.addrs[node]));
+    let cluster = Cluster::shared();
+    let [mut watcher, mut other] = [0, 1].map(|node| cluster.redis(cluster.addrs[node]));
     let transaction = ["MULTI", "EXISTS a", "EXEC"];
     for write in ["SET a 1", "SET a 1", "INCR a", "EXPIRE a 5000", "DEL a", "HSET a b c"] {
         assert_eq!(watcher.ask("WATCH a"), ok());

@@ -47,8 +47,8 @@ fn names(prefix: &str, numbers: impl Iterator<Item = usize>) -> String {
 
 #[test]
 fn writes_that_a_rename_has_not_read_stay_at_the_source() {
-    let cluster = Cluster::start(&[1, 1, 1]);
-    let mut renamer = Stepped::to(cluster.addrs[0]);
+    let cluster = Cluster::shared();
+    let mut renamer = Stepped::to(cluster.addrs[0]).in_bucket_of(&cluster);
     // What the source has, what is written during the rename, a read, and what that read then finds
     // at the source and at the destination.
     let cases = [
@@ -69,7 +69,7 @@ fn writes_that_a_rename_has_not_read_stay_at_the_source() {
     ];
     // A subtotal is the renamer's own if it was begun through the same node.
     for (node, at) in [(0, COPY), (1, DELETE)] {
-        let mut redis = Redis::to(cluster.addrs[node]);
+        let mut redis = cluster.redis(cluster.addrs[node]);
         for (before, meanwhile, read, expected) in cases {
             run(&mut redis, &format!("DEL a b; {before}"));
             let reply = renamer.interrupt(&["RENAME a b"], at, || run(&mut redis, meanwhile));
@@ -82,10 +82,11 @@ fn writes_that_a_rename_has_not_read_stay_at_the_source() {
 
 #[test]
 fn two_renames_of_one_counter_take_its_increments_from_the_source_once() {
-    let cluster = Cluster::start(&[1, 1, 1]);
-    let [mut first, mut second] = [0, 1].map(|node| Stepped::to(cluster.addrs[node]));
+    let cluster = Cluster::shared();
+    let [mut first, mut second] =
+        [0, 1].map(|node| Stepped::to(cluster.addrs[node]).in_bucket_of(&cluster));
     for addr in &cluster.addrs {
-        let mut redis = Redis::to(*addr);
+        let mut redis = cluster.redis(*addr);
         run(&mut redis, "DEL a; INCRBY a 10");
         let reply = first.interrupt(&["RENAME a b"], DELETE, || {
             let reply = second.interrupt(&["RENAME a c"], DELETE, || run(&mut redis, "INCR a"));
@@ -99,17 +100,18 @@ fn two_renames_of_one_counter_take_its_increments_from_the_source_once() {
 #[test]
 fn a_rename_of_many_pages_moves_each_increment_or_leaves_it() {
     const FIELDS: usize = 1_200;
-    let cluster = Cluster::start(&[1, 1, 1]);
-    let mut redis = Redis::to(cluster.addrs[1]);
+    let cluster = Cluster::shared();
+    let mut redis = cluster.redis(cluster.addrs[1]);
     run(&mut redis, &format!("HSET a {} 1", names("f", 0..FIELDS).replace(' ', " 1 ")));
     let mut added = 0;
-    let reply = Stepped::to(cluster.addrs[0]).run(&["RENAME a b"], |step, _| {
-        // Some of these fields have been read already and some have not, and half of them are new.
-        for field in (0..20).flat_map(|it| [format!("f{it}"), format!("new{step}:{it}")]) {
-            run(&mut redis, &format!("HINCRBY a {field} 1"));
-            added += 1;
-        }
-    });
+    let reply =
+        Stepped::to(cluster.addrs[0]).in_bucket_of(&cluster).run(&["RENAME a b"], |step, _| {
+            // Some of these fields have been read already and some have not, and half of them are new.
+            for field in (0..20).flat_map(|it| [format!("f{it}"), format!("new{step}:{it}")]) {
+                run(&mut redis, &format!("HINCRBY a {field} 1"));
+                added += 1;
+            }
+        });
     assert!(reply == "+OK" && added >= 5 * 40, "{reply}, after {added} increments");
     let values = redis.pipeline(&["HVALS a", "HVALS b"]);
     let values = values.iter().flat_map(Reply::items).map(|it| it.text().parse::<usize>().unwrap());
@@ -120,15 +122,15 @@ fn a_rename_of_many_pages_moves_each_increment_or_leaves_it() {
 #[test]
 fn renames_beside_pipelined_increments_lose_and_double_nothing() {
     const ROUNDS: usize = 40;
-    let cluster = Cluster::start(&[2, 1, 1, 1]);
+    let cluster = Cluster::shared_of_four();
     let writers = Vec::from_iter(cluster.addrs[1..].iter().map(|addr| {
-        let mut redis = Redis::to(*addr);
+        let mut redis = cluster.redis(*addr);
         thread::spawn(move || {
             (0..ROUNDS)
                 .for_each(|_| run(&mut redis, "INCR n; HINCRBY h f 1; INCR n; HINCRBY h g 1"));
         })
     }));
-    let (mut redis, mut sums, mut is_last) = (Redis::to(cluster.addrs[0]), [0, 0], false);
+    let (mut redis, mut sums, mut is_last) = (cluster.redis(cluster.addrs[0]), [0, 0], false);
     while !is_last {
         is_last = writers.iter().all(thread::JoinHandle::is_finished);
         let commands = ["RENAME n m", "MGET m", "RENAME h i", "HVALS i", "DEL m i"];
@@ -201,9 +203,9 @@ fn a_rename_and_a_flush_in_a_split_leave_what_the_other_side_writes() {
 
 #[test]
 fn a_collection_that_a_plain_value_hides_is_renamed_and_deleted_with_it() {
-    let cluster = Cluster::start(&[1, 1, 1, 1]);
+    let cluster = Cluster::shared_of_four();
     for addr in &cluster.addrs {
-        let mut redis = Redis::to(*addr);
+        let mut redis = cluster.redis(*addr);
         for (command, reads, expected) in [
             ("DEL a", "EXISTS a", "1; 0"),
             ("RENAME a b", "EXISTS a; GET b; SMEMBERS b", "OK; 0; plain; x"),
@@ -217,8 +219,8 @@ fn a_collection_that_a_plain_value_hides_is_renamed_and_deleted_with_it() {
 
 #[test]
 fn pipelined_commands_on_several_keys_keep_their_order() {
-    let cluster = Cluster::start(&[2, 1, 1, 1]);
-    let mut redis = Redis::to(cluster.addrs[0]);
+    let cluster = Cluster::shared_of_four();
+    let mut redis = cluster.redis(cluster.addrs[0]);
     let session = [
         ("SADD a x y", "2"),
         ("SADD a z", "1"),
@@ -245,7 +247,7 @@ fn pipelined_commands_on_several_keys_keep_their_order() {
 
 #[test]
 fn a_flush_that_is_cut_off_says_whether_it_has_deleted_anything() {
-    let is_delete = |request: &Request| {
+    let is_write = |request: &Request| {
         matches!(
             request,
             Request::Put(_) | Request::Operation(_) | Request::Cluster(ClusterRequest::Delete(_))
@@ -257,16 +259,16 @@ fn a_flush_that_is_cut_off_says_whether_it_has_deleted_anything() {
         (None, &["FLUSHDB"][..], 0, "-NOREPLICAS", 5),
         (Some(Level::Count(2)), &["FLUSHDB"], 0, "-NOREPLICAS", 5),
         (Some(Level::Count(2)), &["FLUSHDB"], 2, "-UNKNOWN", 3),
-        (Some(Level::Count(2)), &in_transaction, 2, "*3 +OK -UNKNOWN", 4),
+        (Some(Level::Count(2)), &in_transaction, 3, "*3 +OK -UNKNOWN", 4),
     ] {
         let cluster = Cluster::start(&[1, 1, 1]);
         let mut redis = Redis::to(cluster.addrs[1]);
         run(&mut redis, "MSET a 1 b 1 c 1 d 1 e 1");
-        let mut deletes = 0;
+        let mut seen = 0;
         let reply = Stepped::writing_at(cluster.addrs[0], level).run(commands, |_, request| {
-            let is_delete = is_delete(request);
-            deletes += usize::from(is_delete);
-            if is_delete && deletes == writes + 1 {
+            let is_write = is_write(request);
+            seen += usize::from(is_write);
+            if is_write && seen == writes + 1 {
                 cluster.cut_off_first();
             }
         });

@@ -158,8 +158,8 @@ fn a_node_without_a_quorum_refuses_pipelines_and_transactions_and_writes_nothing
 
 #[test]
 fn a_transaction_on_one_key_is_never_seen_in_part() {
-    let cluster = Cluster::start(&[1, 1, 1]);
-    let [mut writer, mut reader] = [0, 1].map(|node| Redis::to(cluster.addrs[node]));
+    let cluster = Cluster::shared();
+    let [mut writer, mut reader] = [0, 1].map(|node| cluster.redis(cluster.addrs[node]));
     writer.ask("HSET accounts ann 0 bob 0");
     let transfers = thread::spawn(move || {
         for _ in 0..100 {
@@ -179,8 +179,8 @@ fn a_transaction_on_one_key_is_never_seen_in_part() {
 #[ignore = "of the largest sizes"]
 fn a_transaction_of_many_members_is_one_write_or_is_refused() {
     const MEMBERS: usize = 1_500;
-    let cluster = Cluster::start(&[1, 1, 1]);
-    let [mut writer, mut reader] = [0, 1].map(|node| Redis::to(cluster.addrs[node]));
+    let cluster = Cluster::shared();
+    let [mut writer, mut reader] = [0, 1].map(|node| cluster.redis(cluster.addrs[node]));
     let add = |key: &str, members: std::ops::Range<usize>| {
         format!("ZADD {key}{}", String::from_iter(members.map(|it| format!(" {it} m{it}"))))
     };
@@ -331,8 +331,8 @@ fn a_database_is_a_bucket_that_flushdb_empties_alone() {
 
 #[test]
 fn a_small_hash_lists_its_fields_in_the_order_of_their_writes_at_every_node() {
-    let cluster = Cluster::start(&[2, 1, 1, 1]);
-    let mut clients = Vec::from_iter(cluster.addrs.iter().map(|addr| Redis::to(*addr)));
+    let cluster = Cluster::shared_of_four();
+    let mut clients = Vec::from_iter(cluster.addrs.iter().map(|addr| cluster.redis(*addr)));
     let mut names = Vec::from_iter((0..512).map(|number| format!("f{}", number * 37 % 512)));
     let pairs = String::from_iter(names[8..].iter().map(|name| format!(" {name} {name}")));
     for (number, name) in names[..8].iter().enumerate() {
@@ -355,10 +355,10 @@ fn a_small_hash_lists_its_fields_in_the_order_of_their_writes_at_every_node() {
 
 #[test]
 fn concurrent_appends_lose_nothing_and_stop_at_the_limit_of_a_value() {
-    let cluster = Cluster::start(&[1, 2, 1]);
+    let cluster = Cluster::shared();
     let appended = thread::scope(|scope| {
         let append = |addr| {
-            let replies = (0..20).map(|_| Redis::to(addr).ask("APPEND log x"));
+            let replies = (0..20).map(|_| cluster.redis(addr).ask("APPEND log x"));
             Vec::from_iter(
                 replies.filter_map(|it| if let Reply::Number(n) = it { Some(n) } else { None }),
             )
@@ -369,7 +369,7 @@ fn concurrent_appends_lose_nothing_and_stop_at_the_limit_of_a_value() {
     });
     let lengths = BTreeSet::from_iter(&appended);
     assert!(lengths.len() == appended.len() && appended.len() > 30, "{appended:?}");
-    let mut redis = Redis::to(cluster.addrs[0]);
+    let mut redis = cluster.redis(cluster.addrs[0]);
     assert!(redis.ask("GET log").text().len() >= appended.len());
 
     redis.send(&[b"SET", b"large", &vec![b'v'; 8 << 20]]);

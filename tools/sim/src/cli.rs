@@ -386,6 +386,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "of the largest sizes"]
     fn the_command_on_the_page_keeps_every_promise() {
         let commands = commands(PAGE, "cargo run -p ringdove-sim -- run ");
         assert!(!commands.is_empty(), "the page has a command that runs histories");

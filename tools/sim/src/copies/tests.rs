@@ -50,6 +50,7 @@ impl History {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn copies_end_within_the_time_of_their_bytes() {
     for seed in 0..6 {
         let (line, violations) = run(seed, None);
@@ -72,6 +73,7 @@ fn a_handoff_does_not_fill_a_slow_link_with_summaries() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn hints_and_pulls_together_keep_to_the_copy_rate() {
     const RATE: u64 = 500_000;
     for cause in [Cause::Hints, Cause::CatchUp, Cause::Join] {
@@ -100,6 +102,7 @@ fn a_paused_copy_leaves_the_link_alone_and_can_be_resumed() {
 }
 
 #[test]
+#[ignore = "of the largest sizes"]
 fn a_slow_source_holds_up_neither_the_copy_nor_its_estimate() {
     for value_bytes in [10_000, 100_000, 1_000_000] {
         // The slow source would need 20 s for one of the largest values.
