@@ -39,7 +39,7 @@ pub struct StableRequest<'a, E = RequestError> {
 impl<'a, E> PutRequest<'a, E> {
     /// After the write, waits up to `at_most` until every replica has it on disk and no longer
     /// shows the values that it replaced. If the time runs out first, the write is still done at
-    /// its level, and the error is [`ClientError::NotStable`].
+    /// its level, and the error is [`RequestError::NotStable`].
     ///
     /// A write that replaced values also waits until every replica has seen those values.
     pub fn until_stable(self, at_most: Duration) -> StableRequest<'a, E> {

@@ -118,7 +118,7 @@ if $switches; then
     say "the old release is refused"
     "$OLD" start --name dee --listen 127.0.0.1:0 --seeds "$SEEDS" --data dee --pages . >dee.log 2>&1 &
     PIDS[3]=$!
-    eventually "the old node says why it cannot join" grep -q "has switched to protocol" dee.log
+    eventually "the old node says why it cannot join" grep -q "refuses the older release of this node" dee.log
     eventually "the members say why" says 0 "dee .* too old"
     stop_peer 2
     old_refuses start --listen 127.0.0.1:0 --data cyd --pages .

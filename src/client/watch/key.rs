@@ -119,7 +119,7 @@ impl<E: From<RequestError>> WatchRequest<'_, E> {
 /// is, and no state is older than the one before it. A change of the TTL alone is not a new state.
 ///
 /// When its node fails, the stream goes on at another endpoint. It yields an error if no node has
-/// served it for as long as the timeout. After a [retryable](ClientError::retryable) error it goes
+/// served it for as long as the timeout. After a [retryable](RequestError::retryable) error it goes
 /// on where it was, and after any other it ends.
 ///
 /// Streams have connections of their own, one for every 240, so they hold up no other request.

@@ -3,7 +3,7 @@
 //! Most requests write one value or read one, and most answers are plain acknowledgements. The
 //! types here borrow their fields from the frame.
 //!
-//! Invariant: bytes that [`decode`](super::decode) refuses are never accepted here, and both
+//! Invariant: bytes that the general decoder refuses are never accepted here, and both
 //! decoders read the same fields from the bytes that they accept. Not here: the formats (`body`),
 //! and what a node does with the messages (`shard`).
 
@@ -292,7 +292,7 @@ impl<'a> GetRef<'a> {
         floor.is_empty().then_some(GetRef { level, timeout_ms, key })
     }
 
-    /// Appends the body, which [`decode`](super::decode) reads as a [`Get`](super::Get).
+    /// Appends the body, which is decoded as a [`Get`](super::Get).
     pub fn put(&self, out: &mut Vec<u8>) {
         out.put_level(self.level);
         out.put_u32_le(self.timeout_ms);
@@ -361,7 +361,7 @@ impl<'a> StoreRef<'a> {
         out.put_byte(0);
     }
 
-    /// Appends the front of the body, which [`decode`](super::decode) reads as a
+    /// Appends the front of the body, which is decoded as a
     /// [`Store`](super::Store). The value must follow.
     #[inline]
     pub fn put_head(out: &mut Vec<u8>, key: &[u8], seen: &[u8], dot: Dot) {
@@ -405,7 +405,7 @@ impl<'a> FetchRef<'a> {
         Some(FetchRef { key, have, renewal, synced: synced == 1 })
     }
 
-    /// Appends the body, which [`decode`](super::decode) reads as a [`Fetch`](super::Fetch).
+    /// Appends the body, which is decoded as a [`Fetch`](super::Fetch).
     #[inline]
     pub fn put(&self, out: &mut Vec<u8>) {
         out.put_byte_string(self.key);
@@ -438,7 +438,7 @@ impl<'a> FetchedRef<'a> {
         is_plain.then_some(FetchedRef { clock, value, has_subkeys: flags != 0 })
     }
 
-    /// Appends the body, which [`decode`](super::decode) reads as a [`Fetched`](super::Fetched).
+    /// Appends the body, which is decoded as a [`Fetched`](super::Fetched).
     /// `put_clock` appends the clock; if it returns `false`, the result is `None`.
     #[inline]
     pub fn put(
