@@ -118,6 +118,7 @@ async fn handshake(mut stream: Stream, hello: &Hello) -> Result<DialedConnection
             // A node rejects credentials with `Other`. The named reasons have other causes, such as
             // too many clients or no common protocol.
             access_denied: refused.why == Refusal::Other,
+            is_other_protocol: refused.why == Refusal::Protocol,
             ..DialError::new(DialStep::Hello, format!("it refused: {}", refused.message))
         }),
         Greeting::Hello(_) => {

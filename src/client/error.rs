@@ -64,6 +64,7 @@ pub struct DialFailure {
     /// Whether a node answered and rejected the client's credentials.
     pub access_denied: bool,
     pub(super) is_other_cluster: bool,
+    pub(super) is_other_protocol: bool,
 }
 
 impl DialFailure {
@@ -123,6 +124,13 @@ impl RequestError {
     #[doc(hidden)]
     pub fn is_other_cluster(&self) -> bool {
         matches!(self, Self::Unreachable { tried } if !tried.is_empty() && tried.iter().all(|it| it.is_other_cluster))
+    }
+
+    /// Whether no node accepted this client, and at least one runs a release that is too old or too new
+    /// for it.
+    #[doc(hidden)]
+    pub fn is_other_protocol(&self) -> bool {
+        matches!(self, Self::Unreachable { tried } if tried.iter().any(|it| it.is_other_protocol))
     }
 
     /// Whether the same request is safe to retry, and may well succeed later or at another node.
@@ -221,6 +229,9 @@ impl RequestError {
             }
             Self::Unreachable { .. } if self.is_other_cluster() => {
                 "check the addresses, or start the client again if you mean that cluster"
+            }
+            Self::Unreachable { .. } if self.is_other_protocol() => {
+                "use a client of the node's release, or upgrade the older of the two"
             }
             Self::Unreachable { .. } if self.is_locked_out() => {
                 "use another node, or restart this one with `native` among its --fronts"

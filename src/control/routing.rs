@@ -244,6 +244,7 @@ impl Control {
 
     pub(super) fn tick_founding(&mut self) {
         self.core.me.seeds.look_up(self.core.me.now, &mut self.core.effects);
+        let may_join = self.outdated.allows_join(&self.core);
         let Phase::Founding(founding) = &mut self.core.phase else { return };
         let asking =
             founding.next_deadline(&self.core.me).is_some_and(|due| self.core.me.now >= due);
@@ -252,6 +253,7 @@ impl Control {
         let decision = if has_ring { Decision::Wait } else { founding.decide(&self.core.me) };
         match decision {
             Decision::Wait => {}
+            Decision::Join(_) if !may_join => {}
             Decision::Vote(proposal) => {
                 // The vote is announced only once it is on the disk, so that a restart cannot vote
                 // again.

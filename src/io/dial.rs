@@ -48,12 +48,20 @@ pub struct DialError {
     pub access_denied: bool,
     /// Whether the node is in another cluster than the one that the client began with.
     pub is_other_cluster: bool,
+    /// Whether the node and the client have no protocol in common.
+    pub is_other_protocol: bool,
 }
 
 impl DialError {
     /// The error of a step, for a reason other than the credentials.
     pub fn new(step: DialStep, why: impl Into<String>) -> Self {
-        DialError { step, why: why.into(), access_denied: false, is_other_cluster: false }
+        DialError {
+            step,
+            why: why.into(),
+            access_denied: false,
+            is_other_cluster: false,
+            is_other_protocol: false,
+        }
     }
 
     /// The error of a step that has failed for a reason which does not name it.

@@ -32,8 +32,10 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
         let number = take_while(&mut rest, |c| c.is_ascii_digit() || c == '.');
         let unit = take_while(&mut rest, char::is_alphabetic);
         let term = match (number, unit) {
+            ("", _) if rest.starts_with('-') => return Err("it cannot be negative".to_owned()),
             ("", _) => return Err("each unit needs a number before it".to_owned()),
-            (_, "") => return Err(format!("{number} needs a unit")),
+            (_, "") if rest.is_empty() => return Err(format!("{number} needs a unit")),
+            (_, "") => return Err("a number may have only digits and a decimal point".to_owned()),
             _ => term(number, unit)?,
         };
         sum = term.and_then(|term| sum.checked_add(term)).ok_or("it is too long")?;
@@ -57,7 +59,9 @@ fn term(number: &str, unit: &str) -> Result<Option<Duration>, String> {
     let parse = |number| SpanParser::new().parse_unsigned_duration(format!("{number}{short}"));
     match parse(number) {
         Ok(duration) => Ok(duration.checked_mul(factor)),
-        Err(_) if parse("1").is_ok() => Err(format!("{number} is malformed or out of range")),
+        Err(_) if parse("1").is_ok() => {
+            Err(format!("{number} is malformed or out of range, or has more than nine decimals"))
+        }
         Err(_) => Err(format!("{unit:?} is not one of the units ms, s, m, h, d, w, M and y")),
     }
 }
@@ -126,8 +130,10 @@ mod tests {
     #[test]
     fn what_could_be_misread_is_refused_by_its_cause() {
         for (texts, cause) in [
-            ("30|1h30|1,500s|1 000s|01:30:00", "needs a unit"),
-            ("|s|-1s|+1s|1h-5m|5s,|5s ago|PT5S", "needs a number"),
+            ("30|1h30", "needs a unit"),
+            ("1,500s|1 000s|1_000s|01:30:00", "only digits and a decimal point"),
+            ("-1s|1h-5m", "negative"),
+            ("|s|+1s|5s,|5s ago|PT5S", "needs a number"),
             ("5S|1mo|1 fortnight|1e3s", "not one of the units"),
             (".5h|1.s|1.2.3d|99999999999999999999s", "malformed or out of range"),
             ("18446744073709551615s 1000ms|600000000000y", "too long"),

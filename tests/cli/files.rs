@@ -84,7 +84,10 @@ fn what_is_of_another_form_is_refused_before_anything_is_written() {
     let dir = directory();
     let peer = Peer::start(&dir.path().join("data"));
     let packed = gzip(b"a\t1\n");
-    let (wide, binary) = (utf16("a\t1\nb\t🕊"), "line 1 is not UTF-8 text; it may be binary data");
+    let (wide, binary) = (
+        utf16("a\t1\nb\t🕊"),
+        "line 1 is not UTF-8 text, or has a zero byte; it may be binary data",
+    );
     let cases: [(&str, &[u8], &[&str], &str); 16] = [
         ("unmarked", &wide[2..], &[], binary),
         ("unmarked cells", &wide[2..], &["--format", "tsv"], binary),

@@ -226,7 +226,9 @@ impl Job<'_> {
                 let may_be_data =
                     matches!(why, NotText::Line(_) | NotText::Binary(_) | NotText::BareCr(_));
                 if self.lines.format.is_none() && may_be_data {
-                    error.next.push_str("\nor add --format lines to take each byte as it is");
+                    error.next.push_str(
+                        "\nor, only if these bytes are the keys and values, add --format lines",
+                    );
                 }
                 return Err(error);
             }

@@ -95,6 +95,7 @@ fn is_down(error: &RequestError) -> bool {
     matches!(error, RequestError::Unreachable { .. })
         && !error.is_locked_out()
         && !error.is_other_cluster()
+        && !error.is_other_protocol()
 }
 
 /// Whether an endpoint was given up because the lookup of its name had not ended.

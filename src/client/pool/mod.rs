@@ -367,9 +367,17 @@ impl Pool {
                 Ok(opened) => {
                     idle.get_or_insert((at, opened));
                 }
-                Err(DialError { why, access_denied, is_other_cluster, .. }) => {
-                    tried
-                        .push((at, DialFailure { endpoint, why, access_denied, is_other_cluster }));
+                Err(DialError {
+                    why, access_denied, is_other_cluster, is_other_protocol, ..
+                }) => {
+                    let failure = DialFailure {
+                        endpoint,
+                        why,
+                        access_denied,
+                        is_other_cluster,
+                        is_other_protocol,
+                    };
+                    tried.push((at, failure));
                 }
             }
         }

@@ -10,9 +10,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use ringdove_protocol::ring::{NodeId, PROTOCOL_MAX};
+use ringdove_protocol::ring::{NodeId, PROTOCOL_MAX, PROTOCOL_MIN};
 use ringdove_protocol::wire::datagram::{Datagram, FounderInfo, FoundingStage, Hello};
-use ringdove_protocol::wire::gossip::Protocols;
 
 use crate::core::{Core, Phase};
 use crate::event::{Effect, Now};
@@ -22,6 +21,9 @@ use crate::problems::{Found, Problem, Subject};
 const MAX_NODES: usize = 64;
 /// For how long a node is reported after it was last heard.
 const REPORT_TIME: Duration = Duration::from_secs(20);
+/// How long a new node listens to the members of a cluster of the previous release before it joins.
+/// Only the one that holds the cluster back shows that it needs a full stop.
+const LISTEN_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 struct Refused {
@@ -30,7 +32,7 @@ struct Refused {
     /// The random ID of the node's process.
     process_nonce: u64,
     last_seen: Now,
-    /// Whether the node is a member of a cluster that this node has yet to join.
+    /// Whether the node is a member of a cluster that is too old for a rolling upgrade.
     needs_full_stop: bool,
 }
 
@@ -38,6 +40,8 @@ struct Refused {
 #[derive(Debug, Default)]
 pub(crate) struct Outdated {
     nodes: BTreeMap<NodeId, Refused>,
+    /// When this node, without a ring, first heard a member that runs an older release.
+    older_member_since: Option<Now>,
 }
 
 impl Outdated {
@@ -47,16 +51,18 @@ impl Outdated {
         self.nodes.retain(|_, node| now <= node.last_seen + REPORT_TIME);
         let (id, process_nonce, speaks) = match datagram {
             Datagram::Hello(hello) if is_of_another_cluster(core, hello) => return false,
+            // A question from a node that does not introduce itself. Its other datagrams name it.
+            Datagram::Hello(hello) if hello.card.name.is_empty() => {
+                return hello.protocols.speaks < needed;
+            }
             // The previous release behaves as the protocol that it offers, if the cluster gets no newer one.
             Datagram::Hello(hello)
-                if core.register.ring().is_none() && !hello.card.name.is_empty() =>
+                if core.register.ring().is_none() && hello.protocols.speaks < PROTOCOL_MAX =>
             {
-                let Protocols { speaks, offers, .. } = hello.protocols;
-                (
-                    hello.card.id,
-                    hello.process_nonce,
-                    if speaks < PROTOCOL_MAX { offers } else { speaks },
-                )
+                if hello.cluster().is_some() {
+                    self.older_member_since.get_or_insert(now);
+                }
+                (hello.card.id, hello.process_nonce, hello.protocols.offers)
             }
             Datagram::Hello(hello) => (hello.card.id, hello.process_nonce, hello.protocols.speaks),
             Datagram::Probe(beat) | Datagram::Ack(beat) => {
@@ -81,8 +87,10 @@ impl Outdated {
             self.nodes.retain(|other, node| *other != id && node.addr != addr);
             return false;
         }
-        let needs_full_stop = core.register.ring().is_none()
-            && matches!(datagram, Datagram::Hello(hello) if hello.cluster().is_some());
+        let needs_full_stop = match core.register.ring() {
+            Some(ring) => ring.protocol < PROTOCOL_MIN && ring.member_by_id(id).is_some(),
+            None => matches!(datagram, Datagram::Hello(hello) if hello.cluster().is_some()),
+        };
         let node = Refused { name, addr, process_nonce, last_seen: now, needs_full_stop };
         let is_new = !self.has(id);
         if is_new && self.nodes.len() >= MAX_NODES {
@@ -94,6 +102,19 @@ impl Outdated {
         }
         self.nodes.insert(id, node);
         true
+    }
+
+    /// Whether this node may ask a cluster for its admission. A cluster that needs a full stop would
+    /// admit it as a member that it cannot talk to.
+    pub(crate) fn allows_join(&self, core: &Core) -> bool {
+        let has_listened = self.older_member_since.is_none_or(|it| core.me.now >= it + LISTEN_TIME);
+        has_listened && self.awaited_full_stop(core).is_none()
+    }
+
+    /// The problem of a member that was refused lately, and whose cluster needs a full stop.
+    pub(crate) fn awaited_full_stop(&self, core: &Core) -> Option<Problem> {
+        let mut lately = self.nodes.values().filter(|it| core.me.now <= it.last_seen + REPORT_TIME);
+        lately.find(|node| node.needs_full_stop).map(|node| node.problem(core.protocol()))
     }
 
     /// Whether this node was refused lately.

@@ -17,7 +17,7 @@ pub(super) fn words(problem: &Problem) -> Option<[String; 3]> {
             format!("{name} ({addr}) runs a release that is too old: this node needs protocol {protocol}."),
             "That node is refused.",
             match needs_full_stop {
-                true => format!("Stop all nodes of the cluster of {name}, and start them with this release."),
+                true => format!("Stop all nodes of the cluster of {name} that run an older release. Then start them with this one."),
                 false => format!("Upgrade ringdove on {name}, and start it again."),
             },
         ),

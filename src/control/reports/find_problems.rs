@@ -85,6 +85,11 @@ impl Control {
             (None, Phase::New | Phase::Booting) => {
                 Waiting::on("waiting for the disk to save the boot counter")
             }
+            (None, Phase::Founding(_))
+                if let Some(problem) = self.outdated.awaited_full_stop(&self.core) =>
+            {
+                Waiting::on(problem.of(Subject::Node).sentence().trim_end_matches('.'))
+            }
             (None, Phase::Founding(founding)) => match self.successor_wait() {
                 Some((waits, _)) => Waiting::on(waits),
                 None => founding.waiting(&self.core.me),
@@ -270,6 +275,10 @@ impl Control {
         match self.leadership.leader(&self.core) {
             Ok(_) | Err(NoLeader::Forked) => None,
             Err(NoLeader::Waiting) => Some(Problem::NoLeaderYet.of(Subject::Node)),
+            // Those members are reported, and neither the network nor a forced ring would help.
+            Err(NoLeader::NoQuorum) if self.outdated.awaited_full_stop(&self.core).is_some() => {
+                None
+            }
             Err(NoLeader::NoQuorum) if !replaced.is_empty() => {
                 let left = members.filter(|member| diagnosis.is_up(member.number));
                 let left = left.map(|member| command_name(diagnosis.ring, member.number)).collect();

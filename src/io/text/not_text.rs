@@ -18,7 +18,7 @@ pub enum NotText {
     Utf16(u64),
     /// A line has zero bytes or control bytes, as archives, documents and wide encodings do.
     #[error(
-        "line {0} is not UTF-8 text; it may be binary data, UTF-32, or UTF-16 without a byte order mark"
+        "line {0} is not UTF-8 text, or has a zero byte; it may be binary data, UTF-32, or UTF-16 without a byte order mark"
     )]
     Binary(u64),
     /// Lines that end in CR alone, in a format in which a CR may also be data.

@@ -256,7 +256,8 @@ pub enum StartError {
     /// The cluster is too old for a rolling upgrade to this release, and a member still runs an older one.
     #[error(
         "{member} runs an older release, and this cluster is too old for a rolling upgrade to this one. Stop all nodes \
-         and start them with this release, or first finish a rolling upgrade to the previous release"
+         and start them with this release. If none has run it yet, you can instead finish a rolling upgrade to the \
+         previous release"
     )]
     NeedsFullStop {
         /// The name of that member.

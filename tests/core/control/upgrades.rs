@@ -261,7 +261,9 @@ fn after_a_full_stop_an_old_member_is_refused_until_it_is_upgraded_too() {
         net.run(20.0);
         assert_eq!((net.seen(0).len(), ring(&net, 0).protocol), (2, protocol));
         assert_eq!(net.nodes[0].disk.protocol_needed(), PROTOCOL_MAX);
-        assert_eq!(finding(&net, 0, "release-too-old").expect("it is named").members, ["n3"]);
+        let named = finding(&net, 0, "release-too-old").expect("it is named");
+        assert_eq!(named.members, ["n3"]);
+        assert!(format!("{named:?}").contains("Stop all nodes"), "{named:?}");
 
         start(&mut net, 2, Release::New);
         assert!(net.run_until(seconds(20.0), is_switched));
@@ -277,6 +279,19 @@ fn after_a_full_stop_a_dead_member_can_be_removed() {
     change(&mut net, 0, &[leave("n3", true)]).expect("decided");
     go_on_until(&mut net, 0, |ring| ring.protocol == PROTOCOL_MAX);
     assert_eq!(ring(&net, 0).members.len(), 2);
+}
+
+#[test]
+fn a_new_node_does_not_join_a_cluster_in_which_one_member_offers_too_old_a_protocol() {
+    for holder in 0..3 {
+        let mut net = founded(14 + holder as u64, &[Release::Old; 3]);
+        net.observer.offers_nothing.push(holder);
+        let new = net.add(&[0, 1, 2]);
+        start(&mut net, new, Release::New);
+        net.run(30.0);
+        assert_eq!((net.nodes[new].disk.bound, ring(&net, 0).members.len()), (None, 3));
+        assert!(finding(&net, new, "release-too-old").is_some());
+    }
 }
 
 #[test]
