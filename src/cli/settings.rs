@@ -40,6 +40,7 @@ pub(crate) struct Settings {
     pub sync: SyncMode,
     pub fronts: Fronts,
     pub secret_file: Option<PathBuf>,
+    pub no_secret: bool,
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
     pub pages: Option<PathBuf>,
@@ -83,6 +84,8 @@ struct File {
     fronts: Option<Vec<FrontChoice>>,
     #[serde(rename = "secret-file")]
     secret_file: Option<PathBuf>,
+    #[serde(rename = "no-secret", default, deserialize_with = "switch")]
+    no_secret: Option<bool>,
     #[serde(rename = "tls-cert")]
     tls_cert: Option<PathBuf>,
     #[serde(rename = "tls-key")]
@@ -142,6 +145,7 @@ impl Settings {
             },
             fronts: args.fronts.or(file.fronts).map_or_else(Fronts::default, |open| fronts(&open)),
             secret_file: secret_file.or(file.secret_file).map(path).transpose()?,
+            no_secret: args.no_secret.or(file.no_secret).unwrap_or(false),
             tls_cert: args.tls_cert.or(file.tls_cert).map(path).transpose()?,
             tls_key: args.tls_key.or(file.tls_key).map(path).transpose()?,
             pages: args.pages.or(file.pages).map(path).transpose()?,
@@ -317,6 +321,7 @@ mod tests {
             sync = "interval"
             fronts = ["native", "redis"]
             secret-file = "s"
+            no-secret = true
             tls-cert = "c"
             tls-key = "k"
             pages = "p"
@@ -344,6 +349,7 @@ mod tests {
             sync: SyncMode::Interval(SYNC_INTERVAL),
             fronts: Fronts { http: false, ..Fronts::default() },
             secret_file: Some("s".into()),
+            no_secret: true,
             tls_cert: Some("c".into()),
             tls_key: Some("k".into()),
             pages: Some("p".into()),

@@ -455,7 +455,7 @@ fn a_node_starts_from_a_file_and_flags_take_precedence() {
     // The node listens on all addresses, so it needs to be told which one others can reach.
     let port = free_addr().port();
     let (everywhere, here) = (format!("0.0.0.0:{port}"), format!("127.0.0.1:{port}"));
-    let start = ["start", "--config", path, "--listen", &everywhere];
+    let start = ["start", "--config", path, "--listen", &everywhere, "--no-secret"];
     let ended = run(&[&start[..], &["--seeds", &here]].concat()).with(2);
     assert!(ended.err.contains("--advertise HOST:PORT"), "{}", ended.err);
     let peer = Peer::serving(&[&start[..], &["--advertise", &here]].concat());

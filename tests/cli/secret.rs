@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use ringdove::security::{Secrets, Token, number_text};
+use ringdove::server::{Node, NodeConfig, StartError};
 
 use super::process::{Ended, Peer, directory, ringdove, run};
 use crate::tools::TIMEOUT;
@@ -196,6 +197,24 @@ fn the_demo_needs_no_secret_where_one_is_set_for_other_commands() {
     demo.env("RINGDOVE_SECRET_FILE", &secret).stdin(File::open(&script).expect("a file"));
     let ended = Ended::of(demo.output().expect("it runs")).with(0);
     assert!(ended.out.contains("hello"), "{}", ended.out);
+}
+
+#[test]
+fn nothing_listens_beyond_loopback_without_a_secret_unless_that_is_asked_for() {
+    let home = directory();
+    let data = home.path().join("data");
+    // An address that is reserved for documentation. No start gets as far as binding it.
+    for listen in ["0.0.0.0:0", "[::]:0", "192.0.2.1:7400", "[::ffff:192.0.2.1]:7400"] {
+        let start = ["start", "--data", data.to_str().expect("UTF-8"), "--listen", listen];
+        for more in [&[][..], &["--no-secret=no"], &["--advertise", "127.0.0.1:7400"]] {
+            let told = run(&[&start[..], more].concat()).with(2).err;
+            assert!(told.contains("ringdove secret new > cluster.secret"), "{told}");
+        }
+        assert!(run(&["demo", "--web", "--listen", listen]).with(2).err.contains("--no-secret"));
+        let config = NodeConfig { listen: listen.parse().expect("an address"), ..NodeConfig::new(&data) };
+        assert!(matches!(Node::start(config), Err(StartError::NoSecret { .. })));
+    }
+    assert!(!data.exists());
 }
 
 /// Without the line `plain`, turning the secret on node by node would split the cluster.

@@ -82,7 +82,7 @@ impl Town {
         command.envs(environment());
         command.args(["netns", "exec", &self.node(node), env!("CARGO_BIN_EXE_ringdove"), "start"]);
         command.args(["--name", &format!("n{node}"), "--seeds", &seeds.join(",")]);
-        command.args(["--listen", &format!("{}:7400", Town::addr(node))]);
+        command.args(["--listen", &format!("{}:7400", Town::addr(node)), "--no-secret"]);
         command.arg("--data").arg(data.join(format!("n{node}"))).arg("--pages").arg(data);
         command.args(flags).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         self.nodes[node] = Some(command.spawn().unwrap());

@@ -5,6 +5,7 @@ It needs only the standard library and Linux. Programs in other directories add 
 
 import http.client
 import json
+import os
 import random
 import shutil
 import signal
@@ -124,8 +125,10 @@ def start(nodes: Iterable[Node], seeds: Iterable[Node]) -> None:
         command: list[str | Path] = ["ip", "netns", "exec", node.namespace] if node.namespace else []
         command += [*node.wrapper, node.binary, "start", "--name", node.name, "--listen", node.address, "--seeds", addresses]
         command += ["--data", node.data, "--pages", node.data.parent, *node.flags]
+        # Only the test can reach a namespace that it has made.
+        environment = os.environ | {"RINGDOVE_NO_SECRET": "yes" if node.namespace else "no"}
         with (node.home / f"{node.name}.log").open("a") as log:
-            node.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            node.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)
 
 
 def kill(nodes: Iterable[Node]) -> None:

@@ -1,12 +1,15 @@
 # Three nodes on one machine, for development: docker compose --file tools/package/compose.yaml up --detach --wait
 #
-# They have no secret, so their ports are published on loopback only.
+# The first start makes their secret, in the volume `secret`.
 name: ringdove
 
 x-node: &node
-  build:
+  build: &build
     context: ../..
     dockerfile: tools/package/Containerfile
+  depends_on:
+    secret:
+      condition: service_completed_successfully
   restart: unless-stopped
   read_only: true
   # For the temporary files of commands such as `verify`, `restore` and `import`.
@@ -18,15 +21,8 @@ x-node: &node
       # All services share this alias, so it resolves to every running node.
       aliases: [ringdove-peers]
   healthcheck:
-    # The readiness probe. The image has no HTTP client, so bash sends the request. That works only without a secret.
-    test:
-      - CMD
-      - bash
-      - -c
-      - >-
-        exec 3<>/dev/tcp/127.0.0.1/7400 &&
-        printf 'GET /health/ready HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n' >&3 &&
-        grep '^HTTP/1.1 200 ' <&3
+    # The readiness probe. It needs no token, and asks its own container, so it has no certificate to check.
+    test: [CMD, curl, --fail, --silent, --insecure, "https://127.0.0.1:7400/health/ready"]
     interval: 5s
     timeout: 10s
     start_period: 5m
@@ -42,10 +38,16 @@ x-environment: &environment
   RINGDOVE_CLUSTER: development
   # A container that has lost its volume may come back at another address, and takes the place of the member of its name.
   RINGDOVE_REPLACE_BY_NAME: "true"
+  RINGDOVE_SECRET_FILE: /secret/cluster.secret
   # The root file system is read-only.
   RINGDOVE_PAGES: /dev/shm
 
 services:
+  secret:
+    build: *build
+    network_mode: none
+    entrypoint: [sh, -c, "test -s /secret/cluster.secret || ringdove secret new > /secret/cluster.secret"]
+    volumes: ["secret:/secret"]
   ann:
     <<: *node
     environment:
@@ -53,7 +55,7 @@ services:
       RINGDOVE_NAME: ann
       RINGDOVE_ADVERTISE: ann:7400
     ports: ["127.0.0.1:7400:7400"]
-    volumes: ["ann:/data"]
+    volumes: ["ann:/data", "secret:/secret:ro"]
   bob:
     <<: *node
     environment:
@@ -61,7 +63,7 @@ services:
       RINGDOVE_NAME: bob
       RINGDOVE_ADVERTISE: bob:7400
     ports: ["127.0.0.1:7401:7400"]
-    volumes: ["bob:/data"]
+    volumes: ["bob:/data", "secret:/secret:ro"]
   cyd:
     <<: *node
     environment:
@@ -69,9 +71,10 @@ services:
       RINGDOVE_NAME: cyd
       RINGDOVE_ADVERTISE: cyd:7400
     ports: ["127.0.0.1:7402:7400"]
-    volumes: ["cyd:/data"]
+    volumes: ["cyd:/data", "secret:/secret:ro"]
 
 volumes:
+  secret:
   ann:
   bob:
   cyd:

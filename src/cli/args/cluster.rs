@@ -20,8 +20,8 @@ Three peers on one machine, in three terminals:
   ringdove start --listen 127.0.0.1:7402 --data d2
   ringdove start --listen 127.0.0.1:7403 --data d3
 
-On each of several machines, which are all behind the DNS name `peers`:
-  ringdove start --listen '[::]:7400' --advertise HOST --seeds peers --expect 3
+On each of several machines, which are all behind the DNS name `peers`, with a copy of one secret:
+  ringdove start --listen '[::]:7400' --advertise HOST --seeds peers --expect 3 --secret-file FILE
 
 A node joins the cluster behind its seeds. If there is none, the nodes of a seed list found one once
 all of them answer; with --expect N, any N nodes do. A node without seeds is a cluster of its own.
@@ -35,6 +35,7 @@ environment variables take precedence over the file:
   listen = \"10.0.0.1:7400\"
   data = \"/var/lib/ringdove\"
   seeds = [\"10.0.0.1:7400\", \"10.0.0.2:7400\", \"10.0.0.3:7400\"]
+  secret-file = \"/etc/ringdove.secret\"
   name = \"ann\"
   fronts = [\"native\", \"http\", \"redis\"]
   sync = \"always\"                # or interval (every 100 ms), or os
@@ -137,6 +138,20 @@ pub(crate) struct StartArgs {
         value_delimiter = ','
     )]
     pub fronts: Option<Vec<FrontChoice>>,
+    /// Listen beyond loopback without a secret; anyone who reaches the node can then read and change
+    /// everything
+    #[arg(
+        long,
+        value_name = "yes|no",
+        env = "RINGDOVE_NO_SECRET",
+        hide_env = true,
+        hide_possible_values = true,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "yes",
+        value_parser = switch
+    )]
+    pub no_secret: Option<bool>,
     /// Certificate of this host, for callers that use its name, such as browsers; read again when
     /// it changes
     #[arg(long, value_name = "FILE", env = "RINGDOVE_TLS_CERT", hide_env = true)]
@@ -372,6 +387,10 @@ pub(crate) struct DemoArgs {
     #[cfg(feature = "http")]
     #[arg(long, value_name = "IP:PORT", env = "RINGDOVE_DEMO_LISTEN", hide_env = true)]
     pub listen: Option<std::net::SocketAddr>,
+    /// Let --listen be an address beyond loopback; anyone who reaches it can then control the demo
+    #[cfg(feature = "http")]
+    #[arg(long, env = "RINGDOVE_NO_SECRET", hide_env = true, value_parser = switch)]
+    pub no_secret: bool,
 }
 
 #[cfg(feature = "http")]

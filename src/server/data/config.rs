@@ -60,9 +60,11 @@ pub struct NodeConfig {
     /// rebinding).
     pub hosts: Vec<String>,
     /// The file with the cluster's secrets. With it, only nodes that have the secret are members,
-    /// and only clients with a token are served. `None` means that anyone who reaches the node can
-    /// read and change everything.
+    /// and only clients with a token are served. Without it, anyone who reaches the node can read
+    /// and change everything, so the node listens only on loopback.
     pub secret_file: Option<PathBuf>,
+    /// Whether the node may listen beyond loopback although it has no `secret_file`.
+    pub no_secret: bool,
     /// A PEM certificate for callers that use one of the node's host names, such as browsers. It
     /// needs `tls_key`.
     pub tls_cert: Option<PathBuf>,
@@ -176,6 +178,7 @@ impl NodeConfig {
             fronts: Fronts::default(),
             hosts: Vec::new(),
             secret_file: None,
+            no_secret: false,
             tls_cert: None,
             tls_key: None,
             limits: Limits::default(),
@@ -199,6 +202,15 @@ impl NodeConfig {
             timeout_factor: TimeoutFactor::ONE,
         }
     }
+
+    /// Refuses to open the node to other machines by accident.
+    pub(in crate::server) fn check_exposure(&self) -> Result<(), StartError> {
+        let is_local = self.listen.ip().to_canonical().is_loopback();
+        if is_local || self.secret_file.is_some() || self.no_secret {
+            return Ok(());
+        }
+        Err(StartError::NoSecret { addr: self.listen })
+    }
 }
 
 fn listen_hint(why: &io::Error) -> &'static str {
@@ -214,6 +226,15 @@ pub enum StartError {
     /// The secrets or the certificate cannot be used.
     #[error("{0}")]
     Secret(String),
+    /// The node would listen beyond loopback, and has neither `secret_file` nor `no_secret`.
+    #[error(
+        "this node has no secret, so anyone who reaches {addr} could read and change everything; \
+         `ringdove secret new` makes one"
+    )]
+    NoSecret {
+        /// The address.
+        addr: SocketAddr,
+    },
     /// The data directory, or a shard's directory in it, cannot be used.
     #[error(transparent)]
     Directory(#[from] DirectoryError),

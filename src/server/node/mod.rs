@@ -116,6 +116,7 @@ impl Node {
     /// serves requests once it has a ring: at once without seeds, and otherwise when it has joined a
     /// cluster, or founded one a few seconds after it has heard from all founders.
     pub fn start(config: NodeConfig) -> Result<Node, StartError> {
+        config.check_exposure()?;
         let notices = Notices::default();
         let secrets = Arc::new(NodeSecrets::open(&config, &notices)?);
         if config.salvage {

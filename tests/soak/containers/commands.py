@@ -52,7 +52,7 @@ def check_tools(node: Container, directory: str) -> None:
 
 def check_demo(container: Container) -> None:
     address = container.interface.addresses[0]
-    with subprocess.Popen(container.command("ringdove", "demo", "--web", "--listen", "0.0.0.0:7480"), stdout=sys.stderr) as demo:
+    with subprocess.Popen(container.command("ringdove", "demo", "--web", "--listen", "0.0.0.0:7480", "--no-secret"), stdout=sys.stderr) as demo:
         try:
             eventually("the demo answers from outside", lambda: http_get(address, 7480, "/demo", tls=False) is not None)
         finally:

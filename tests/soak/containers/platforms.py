@@ -29,6 +29,12 @@ class Platform(ABC):
         self.network = network
         self.cleanup = cleanup
         self.nodes: list[Container] = []
+        self.secret = home / "cluster.secret"
+        self.secret.touch(0o600)
+
+    def use_secret(self, text: str) -> None:
+        self.secret.write_text(text)
+        self.token = run(self.binary, "token", "new", "--role", "write", "--expires", "1d", "--secret-file", self.secret).strip()
 
     def add(self, name: str) -> Container:
         node = Container(self.home / name, self.binary)
@@ -68,15 +74,22 @@ class Platform(ABC):
     def is_ready(self, node: Container) -> bool:
         """Runs the file's health check or readiness probe."""
 
-    @abstractmethod
     def get(self, address: str, path: str) -> str | None:
         """An HTTP request of a client outside the containers."""
+        return http_get(address, PORT, path, tls=True, token=self.token)
 
 
 class Compose(Platform):
     def __init__(self, home: Path, binary: Path, network: Network, cleanup: ExitStack) -> None:
         super().__init__(home, binary, network, cleanup)
         self.services = yaml.safe_load((PACKAGE / "compose.yaml").read_text())["services"]
+        # The service `secret` runs once before all others, as the image's user.
+        shell, flag, script = self.services.pop("secret")["entrypoint"]
+        volume = self.volume("secret")
+        volume.mkdir(mode=0o700)
+        run(shell, flag, script.replace("/secret/", f"{volume}/").replace("ringdove", str(binary)))
+        self.use_secret((volume / "cluster.secret").read_text())
+        run("chown", "--recursive", "10001:10001", volume)
 
     def service(self, name: str) -> Any:
         """A service that the file lacks is a copy of the first one, under its own name."""
@@ -95,7 +108,7 @@ class Compose(Platform):
         service = self.service(node.name)
         node.env |= service["environment"]
         for volume in service["volumes"]:
-            name, path = volume.split(":")
+            name, path = volume.split(":")[:2]
             node.mount_like_image(self.volume(name), path)
         for path in service["tmpfs"]:
             node.mount_like_image(self.temporary() / "tmpfs", path)
@@ -107,9 +120,6 @@ class Compose(Platform):
 
     def is_ready(self, node: Container) -> bool:
         return node.attempt(*self.service(node.name)["healthcheck"]["test"][1:]) is not None
-
-    def get(self, address: str, path: str) -> str | None:
-        return http_get(address, PORT, path, tls=False)
 
 
 class Kubernetes(Platform):
@@ -126,13 +136,7 @@ class Kubernetes(Platform):
         self.peers_name = f"{self.stateful['serviceName']}.{self.DOMAIN}"
         self.spec = self.stateful["template"]["spec"]
         (self.container,) = self.spec["containers"]
-        self.secret = home / "cluster.secret"
-        self.secret.touch(0o600)
         self.use_secret(run(binary, "secret", "new"))
-
-    def use_secret(self, text: str) -> None:
-        self.secret.write_text(text)
-        self.token = run(self.binary, "token", "new", "--role", "write", "--expires", "1d", "--secret-file", self.secret).strip()
 
     def names(self) -> list[str]:
         return [f"ringdove-{at}" for at in range(self.stateful["replicas"])]
@@ -190,6 +194,3 @@ class Kubernetes(Platform):
 
     def is_ready(self, node: Container) -> bool:
         return self.probe(node, "readinessProbe")
-
-    def get(self, address: str, path: str) -> str | None:
-        return http_get(address, PORT, path, tls=True, token=self.token)

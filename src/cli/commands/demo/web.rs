@@ -96,6 +96,12 @@ pub(super) fn run(common: &Common, args: &DemoArgs, output: &mut Output) -> Resu
         ));
     }
     let listen = args.listen.unwrap_or_else(|| DEFAULT_LISTEN.parse().expect("an address"));
+    if !listen.ip().to_canonical().is_loopback() && !args.no_secret {
+        return Err(CliError::usage(
+            format!("the demo has no secret, so anyone who reaches {listen} could control it"),
+            "listen on a loopback address, or add --no-secret",
+        ));
+    }
     let proxy = rt::block_on(console_port::open(listen))?;
     let count = usize::from(args.nodes);
     let zones: Vec<&str> = (0..count).map(|at| ZONES[2 * at / count]).collect();

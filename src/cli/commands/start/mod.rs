@@ -160,6 +160,7 @@ fn config_of(settings: &Settings, output: &mut Output) -> Result<NodeConfig, Cli
         sync: settings.sync,
         fronts: settings.fronts,
         secret_file: settings.secret_file.clone(),
+        no_secret: settings.no_secret,
         tls_cert: settings.tls_cert.clone(),
         tls_key: settings.tls_key.clone(),
         limits: Limits {
@@ -221,6 +222,17 @@ fn start_error(error: &StartError, settings: &Settings) -> CliError {
         StartError::Config(_) | StartError::Shards { .. } | StartError::Secret(_) | StartError::CannotHoldProtocol => {
             (Exit::Usage, "correct the setting and start again".to_owned())
         }
+        StartError::NoSecret { .. } if is_empty(&settings.data) => (
+            Exit::Usage,
+            "make a secret once, and start each node with a copy as --secret-file. Only on a network that you trust, \
+             --no-secret does without:\nringdove secret new > cluster.secret"
+                .to_owned(),
+        ),
+        // The other members have no secret either, and would be cut off by a node that demands one.
+        StartError::NoSecret { .. } => (
+            Exit::Usage,
+            format!("if the cluster has a secret, name it with --secret-file. To go on without one, add --no-secret. To give it one: {SECURE}"),
+        ),
         StartError::NeedsFullStop { .. } => (
             Exit::Error,
             "the older release can still open this directory, so start the node with that until all can be stopped".to_owned(),
