@@ -211,7 +211,8 @@ fn nothing_listens_beyond_loopback_without_a_secret_unless_that_is_asked_for() {
             assert!(told.contains("ringdove secret new > cluster.secret"), "{told}");
         }
         assert!(run(&["demo", "--web", "--listen", listen]).with(2).err.contains("--no-secret"));
-        let config = NodeConfig { listen: listen.parse().expect("an address"), ..NodeConfig::new(&data) };
+        let config =
+            NodeConfig { listen: listen.parse().expect("an address"), ..NodeConfig::new(&data) };
         assert!(matches!(Node::start(config), Err(StartError::NoSecret { .. })));
     }
     assert!(!data.exists());

@@ -34,7 +34,12 @@ fn a_node_does_not_start_with_an_unknown_word_for_a_switch() {
     let home = directory();
     let data = home.path().join("data");
     let start = ["start", "--listen", "127.0.0.1:0", "--data", data.to_str().expect("UTF-8")];
-    for name in ["RINGDOVE_REPLACE_BY_NAME", "RINGDOVE_HOLD_PROTOCOL", "RINGDOVE_NO_CONSOLE", "RINGDOVE_NO_SECRET"] {
+    for name in [
+        "RINGDOVE_REPLACE_BY_NAME",
+        "RINGDOVE_HOLD_PROTOCOL",
+        "RINGDOVE_NO_CONSOLE",
+        "RINGDOVE_NO_SECRET",
+    ] {
         let variables = [(name, "never"), ("RINGDOVE_OUTPUT", "json\r")];
         let error = run_with(&variables, &start).with(2).error();
         assert!(error["message"].as_str().is_some_and(|it| it.contains(name)), "{error}");

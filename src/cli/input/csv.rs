@@ -12,9 +12,44 @@ use ringdove_io::text::Lines;
 /// The most cells that a row may have.
 const CELLS_MAX: usize = 1024;
 
+/// Where in a cell a byte is. The parser accepts any input, so the quotes are checked beside it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Start,
+    /// After nothing but spaces.
+    Indent,
+    Unquoted,
+    Quoted,
+    /// After a quote that ends the cell, unless another follows.
+    AfterQuote,
+}
+
+impl Place {
+    fn after(self, byte: u8, delimiter: u8) -> Result<Place, &'static str> {
+        Ok(match (self, byte) {
+            (Place::Quoted, b'"') => Place::AfterQuote,
+            (Place::Quoted, _) | (Place::Start | Place::AfterQuote, b'"') => Place::Quoted,
+            _ if [delimiter, b'\n', b'\r'].contains(&byte) => Place::Start,
+            (Place::AfterQuote, _) => {
+                return Err(
+                    "text follows the closing quote of a cell; a quote inside a cell must be doubled, \
+                            and an opening quote must be closed",
+                );
+            }
+            (Place::Indent, b'"') => {
+                return Err("a space stands before the opening quote of a cell; remove it");
+            }
+            (Place::Start | Place::Indent, b' ') => Place::Indent,
+            (Place::Start | Place::Indent | Place::Unquoted, _) => Place::Unquoted,
+        })
+    }
+}
+
 /// Reads rows.
 pub(super) struct Cells {
     reader: Reader,
+    delimiter: u8,
+    place: Place,
     /// The longest row, in bytes.
     most: usize,
     text: Vec<u8>,
@@ -27,7 +62,14 @@ pub(super) type Row = Result<Vec<Vec<u8>>, &'static str>;
 impl Cells {
     pub(super) fn new(delimiter: u8, most: usize) -> Self {
         let reader = ReaderBuilder::new().delimiter(delimiter).build();
-        Cells { reader, most, text: vec![0; 1 << 12], ends: vec![0; 16] }
+        Cells {
+            reader,
+            delimiter,
+            place: Place::Start,
+            most,
+            text: vec![0; 1 << 12],
+            ends: vec![0; 16],
+        }
     }
 
     /// Reads the next row that is not blank, and counts its line ends in `lines`.
@@ -45,6 +87,11 @@ impl Cells {
             let input = if ended { b"\n" } else { input };
             let (text, ends) = (&mut self.text[len..], &mut self.ends[cells..]);
             let (result, read, written, ended_cells) = self.reader.read_record(input, text, ends);
+            let after = |place: Place, byte: &u8| place.after(*byte, self.delimiter);
+            match input[..read].iter().try_fold(self.place, after) {
+                Ok(place) => self.place = place,
+                Err(why) => return Ok(Some(Err(why))),
+            }
             if !ended {
                 lines.count(&input[..read]);
                 source.consume(read);
@@ -147,6 +194,20 @@ mod tests {
         assert_eq!(rows(b',', b"a,\"b\nc,d\n"), [(Err(open), 3)]);
         let long = [b"a,\"".as_slice(), &[b'x'; 1 << 16]].concat();
         assert!(rows(b',', &long)[0].0.as_ref().is_err_and(|why| why.contains("longer")));
+    }
+
+    #[test]
+    fn quotes_that_do_not_enclose_their_cell_are_refused() {
+        for (delimiter, text, cause) in [
+            (b',', r#"ann,"{\"theme\":\"dark\"}""#, "text follows"),
+            (b',', r#""ann" ,1"#, "text follows"),
+            (b'\t', "a\t\"5 inch\nb\t2\nc\t\"three\"\n", "text follows"),
+            (b',', r#"ann, "tea""#, "a space stands before"),
+        ] {
+            let rows = rows(delimiter, text.as_bytes());
+            assert!(matches!(rows[..], [(Err(why), 1)] if why.contains(cause)), "{text}: {rows:?}");
+        }
+        assert_eq!(rows(b',', br#"disk,5" wide"#), [(Ok(r#"disk|5" wide"#.to_owned()), 1)]);
     }
 
     #[test]
