@@ -4,7 +4,7 @@
 //! With a common ancestor it is a three-way merge: a member that some siblings changed, all in the
 //! same way, or removed, takes that change. Without one, a removal cannot be told from an addition,
 //! so everything that any sibling has is kept. Lists are united element by element, in the order of
-//! the siblings, each element once.
+//! the siblings, each element as often as any sibling has it.
 //!
 //! Invariant: the order of the siblings does not change the resulting members, elements and
 //! conflicts; the union of equal siblings is the same value. Every number, string, boolean and null
@@ -84,11 +84,11 @@ fn without_conflicts(
 /// How lists are merged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lists {
-    /// As sets.
+    /// As multisets.
     United,
     /// With their repetitions and their order, as in [`lists`].
     Exact,
-    /// The same, but all additions at one place are kept. Lists that still conflict are merged as sets.
+    /// The same, but all additions at one place are kept. Lists that still conflict are united.
     #[cfg_attr(not(feature = "cli"), allow(dead_code, reason = "only the command offers it"))]
     KeepingAdditions,
 }
@@ -256,16 +256,37 @@ fn list(base: Base<'_>, sides: &[Side<'_>]) -> Json {
     Json::List(united(before, &Vec::from_iter(sides.iter().map(|(_, side)| items(*side)))))
 }
 
-/// The union of lists, without the elements of the ancestor that any of them has removed.
+/// The union of lists. Of equal elements, it has as many as the ancestor, less the most that one side
+/// has removed, and plus the most that one has added.
 fn united(base: &[Json], sides: &[&[Json]]) -> Vec<Json> {
-    let before = BTreeSet::from_iter(base);
-    let mut removed: BTreeSet<&Json> = BTreeSet::new();
+    let (before, after) = (counted(base), Vec::from_iter(sides.iter().map(|side| counted(side))));
+    let wanted = |item: &Json| {
+        let before = before.get(item).copied().unwrap_or(0);
+        let counts = after.iter().map(|side| side.get(item).copied().unwrap_or(0));
+        let (fewest, most) =
+            (counts.clone().fold(before, usize::min), counts.fold(before, usize::max));
+        fewest + (most - before)
+    };
+    let (mut union, mut taken) = (Vec::new(), BTreeMap::<&Json, usize>::new());
     for side in sides {
-        removed.extend(before.difference(&BTreeSet::from_iter(*side)));
+        let mut seen = BTreeMap::<&Json, usize>::new();
+        for item in *side {
+            let (seen, taken) = (seen.entry(item).or_default(), taken.entry(item).or_default());
+            *seen += 1;
+            if *seen > *taken && *taken < wanted(item) {
+                *taken += 1;
+                union.push(item.clone());
+            }
+        }
     }
-    let mut seen: BTreeSet<&Json> = BTreeSet::new();
-    let all = sides.iter().copied().flatten();
-    all.filter(|item| !removed.contains(item) && seen.insert(item)).cloned().collect()
+    union
+}
+
+/// How often a list has each element.
+fn counted(list: &[Json]) -> BTreeMap<&Json, usize> {
+    let mut counts = BTreeMap::new();
+    list.iter().for_each(|item| *counts.entry(item).or_default() += 1);
+    counts
 }
 
 /// One step of a path: `.name`, or `["any name"]`.
@@ -333,7 +354,10 @@ mod tests {
     fn without_an_ancestor_whatever_any_sibling_has_is_kept() {
         let (ann, bob) = (r#"{"a":1,"x":{"p":1}}"#, r#"{"b":2,"x":{"q":[1]}}"#);
         assert_eq!(merged(None, &[ann, bob]), r#"{"a":1,"b":2,"x":{"p":1,"q":[1]}}"#);
-        assert_eq!(merged(None, &["[3,1,3]", "[2,1]", "[2,4]"]), "[3,1,2,4]");
+        assert_eq!(merged(None, &["[3,1,3]", "[2,1]", "[2,4]"]), "[3,1,3,2,4]");
+        assert_eq!(merged(None, &["[1,2]", "[1,1]"]), "[1,2,1]");
+        assert_eq!(merged(Some("[1,1,2]"), &["[1,2]", "[1,1,2,2]"]), "[1,2,2]");
+        assert_eq!(merged(Some("[1]"), &["[]", "[1,1]"]), "[1]");
         assert_eq!(merged(None, &["[1,1]", "[1,1]"]), "[1,1]", "equal ones are no conflict");
         assert_eq!(merged(None, &["7", "7"]), "7");
         assert_eq!(merged(None, &[r#"{"a":null}"#, r#"{"b":1}"#]), r#"{"a":null,"b":1}"#);

@@ -83,10 +83,30 @@ pub(crate) fn ancestor_text(
 struct AncestorJson {
     values: Vec<ValueJson>,
     sides: Vec<SideJson>,
-    /// The three-way merge, if all are JSON and nothing conflicts.
+    #[serde(flatten)]
+    merge: MergeJson,
+}
+
+#[derive(Debug, Serialize)]
+struct MergeJson {
+    /// The merge, if all values are JSON and nothing conflicts.
     #[serde(skip_serializing_if = "Option::is_none")]
     merged: Option<String>,
     conflicts: Vec<String>,
+}
+
+impl From<Result<Bytes, MergeError>> for MergeJson {
+    fn from(merged: Result<Bytes, MergeError>) -> Self {
+        MergeJson {
+            conflicts: match &merged {
+                Err(MergeError::Conflicts(found)) => {
+                    found.iter().map(ToString::to_string).collect()
+                }
+                Ok(_) | Err(_) => Vec::new(),
+            },
+            merged: merged.ok().and_then(|bytes| String::from_utf8(bytes.into()).ok()),
+        }
+    }
 }
 
 #[derive(Serialize)]
@@ -102,16 +122,28 @@ fn ancestor_form(ancestry: &Ancestry) -> Option<impl Serialize + use<>> {
         dot: it.dot.to_string(),
         changes: changes_of(ancestry, index),
     });
-    let merged = merge_by_history(ancestry, Lists::Exact);
     Some(AncestorJson {
         values: ancestors.iter().map(|it| LiveValue::from(it).into()).collect(),
         sides: sides.collect(),
-        conflicts: match &merged {
-            Err(MergeError::Conflicts(found)) => found.iter().map(ToString::to_string).collect(),
-            Ok(_) | Err(_) => Vec::new(),
-        },
-        merged: merged.ok().and_then(|bytes| String::from_utf8(bytes.into()).ok()),
+        merge: merge_by_history(ancestry, Lists::Exact).into(),
     })
+}
+
+/// The union of siblings, as the field `union` of an explanation.
+#[derive(Debug, Serialize)]
+pub(crate) struct UnionJson {
+    dots: Vec<String>,
+    #[serde(flatten)]
+    merge: MergeJson,
+}
+
+#[cfg(feature = "http")]
+impl UnionJson {
+    pub(crate) fn of(read: &ringdove_client::GetResponse) -> Self {
+        let values = Vec::from_iter(read.values.iter().map(|(_, value)| value.bytes.clone()));
+        let dots = read.values.iter().map(|(dot, _)| dot.to_string()).collect();
+        UnionJson { dots, merge: union_of(&values, None).into() }
+    }
 }
 
 /// Adds the field `ancestor` to the object of an answer, if the ancestor is known.

@@ -33,7 +33,7 @@ mod values;
 mod watches;
 pub(crate) mod words;
 
-pub(crate) use ancestors::{ancestor_text, can_unite, merge_command, with_ancestor};
+pub(crate) use ancestors::{UnionJson, ancestor_text, can_unite, merge_command, with_ancestor};
 pub(crate) use backup::{
     Detached, backed_up_json, backed_up_text, checked_json, checked_text, coverage_text,
     restored_json, restored_text,

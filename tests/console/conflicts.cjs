@@ -8,7 +8,7 @@ test('JSON is merged exactly, and a value that is written meanwhile stays', asyn
   const { page, run, visit } = await open(t);
   const { context } = JSON.parse(run(['put', 'cart', '{}', '-o', 'json']));
   const write = (writer, items) => run(['put', 'cart', `{"id":12345678901234567891,"items":${items}}`, '--context', context, '--writer', writer]);
-  write('phone', '["tea","milk"]');
+  write('phone', '["tea","tea","milk"]');
   write('laptop', '["tea","bread"]');
   await visit('#/conflicts');
   await follow(page, 'cart');
@@ -32,7 +32,7 @@ test('JSON is merged exactly, and a value that is written meanwhile stays', asyn
   await press(page, 'Merge JSON');
   await press(page, 'Save this value');
   await page.getByText('The key has one value').waitFor();
-  assert.equal(run(['get', 'cart']).toString().replace(/\s/g, ''), '{"id":12345678901234567891,"items":["jam","tea","milk","bread"]}');
+  assert.equal(run(['get', 'cart']).toString().replace(/\s/g, ''), '{"id":12345678901234567891,"items":["jam","tea","tea","milk","bread"]}');
   await follow(page, 'Conflicts');
   await page.getByText('No key has conflicting values').waitFor();
 });
@@ -42,9 +42,8 @@ test('a save that drops something is never the primary button', async (t) => {
   for (const count of [1, 2]) run(['put', 'json', `{"count":${count}}`, '--blind']);
   for (const value of 'abcdefg') run(['put', 'text', value, '--blind', '--writer', value]);
   await visit('#/key/default/json');
-  await press(page, 'Merge JSON');
-  await page.getByText('The values disagree at $.count. Saving keeps the latest value there, and drops the others.').waitFor();
-  assert.deepEqual(await page.locator('main .primary').allTextContents(), ['Merge JSON']);
+  await page.getByText('The values disagree, so combine them in the editor below. $.count: #1 has 1, #2 has 2').waitFor();
+  assert.equal(await page.locator('main .primary').count(), 0);
   await visit('#/key/default/text');
   await page.getByText('Saving keeps #7, and drops #1 by a, #2 by b, #3 by c, #4 by d and 2 more values.').waitFor();
   assert.equal(await page.locator('main .primary').count(), 0);

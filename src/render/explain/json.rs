@@ -8,7 +8,7 @@ use super::history::History;
 use super::reasons::reasons;
 use super::{Remarks, outlook, verdict};
 use crate::render::words::time;
-use crate::render::{JsonBytes, json_line, with_ancestor};
+use crate::render::{JsonBytes, UnionJson, json_line, with_ancestor};
 
 /// The explanation as JSON: the conclusions of its [`History`] with the caller's remarks, then the
 /// answer of every replica.
@@ -69,6 +69,7 @@ pub(crate) fn explain_json(key: &Key, explanation: &Explanation, remarks: Remark
         values: values.collect(),
         replicas: replicas.collect(),
         missing: &explanation.missing,
+        union: remarks.union,
     };
     json_line(&with_ancestor(form, remarks.ancestry.as_ref()))
 }
@@ -91,6 +92,8 @@ struct ExplainJson<'a> {
     values: Vec<ValueJson>,
     replicas: Vec<ReplicaJson<'a>>,
     missing: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    union: Option<UnionJson>,
 }
 
 #[derive(Serialize)]

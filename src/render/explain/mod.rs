@@ -34,6 +34,8 @@ pub(crate) struct Remarks {
     pub(crate) outlook: Option<String>,
     /// The common ancestor of the siblings, if the bucket keeps history.
     pub(crate) ancestry: Option<Ancestry>,
+    /// The union of the siblings, if it was asked for.
+    pub(crate) union: Option<super::UnionJson>,
 }
 
 /// The explanation as text. `complete` adds the user's connection flags to the commands that it

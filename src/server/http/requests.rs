@@ -173,10 +173,14 @@ async fn handle_other_route(
             typed::answer(context, &read).await
         }
         Route::Explain(key) => {
+            let mut query = query;
+            let wants_union = query.switch("union")?;
             query.end()?;
             let (bucket, name) = (key.bucket().to_owned(), key.key().to_vec());
             match question(context, Question::Explain { bucket, key: name }).await? {
-                Answer::Explain(told) => Ok(json(typed::explained(context, &key, &told).await)),
+                Answer::Explain(told) => {
+                    Ok(json(typed::explained(context, &key, &told, wants_union).await))
+                }
                 _ => Err(Problem::wrong_answer()),
             }
         }

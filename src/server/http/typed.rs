@@ -2,8 +2,12 @@
 //!
 //! Invariant: commands that write are sent once.
 
+use bytes::Bytes;
+use ringdove_client::GetResponse;
 use ringdove_protocol::key::Key;
-use ringdove_protocol::wire::{Explanation, HistoryResult, Request, Response, Results};
+use ringdove_protocol::wire::{
+    Consistency, Explanation, Get, HistoryResult, Read, Request, Response, Results,
+};
 
 use super::ask::{RequestContext, ask};
 use super::history;
@@ -12,7 +16,10 @@ use crate::http::history::HistoryRequest;
 use crate::http::problem::Problem;
 use crate::http::typed::errors::outcome_unknown;
 use crate::http::typed::{TypedRequest, answers, explain};
-use crate::render::explain_json;
+use crate::render::{UnionJson, explain_json};
+
+/// The most bytes of siblings that are parsed for their union.
+const UNION_BYTES_MAX: usize = 2 << 20;
 
 /// Answers a request.
 pub(super) async fn answer(
@@ -41,8 +48,14 @@ pub(super) async fn answer(
     answers::response(request, &all, context.view().as_ref().map(|view| &*view.ring))
 }
 
-/// The JSON of an explanation, with the key's type and the common ancestor of its siblings.
-pub(super) async fn explained(context: &RequestContext, key: &Key, told: &Explanation) -> String {
+/// The JSON of an explanation, with the key's type, the common ancestor of its siblings and, if it is
+/// wanted, their union.
+pub(super) async fn explained(
+    context: &RequestContext,
+    key: &Key,
+    told: &Explanation,
+    wants_union: bool,
+) -> String {
     let timeout_ms = explain::TIMEOUT_MS * context.timeout_factor.get();
     let reply = ask(context, Request::Operation(explain::type_operation(key, timeout_ms))).await;
     let mut remarks =
@@ -61,5 +74,21 @@ pub(super) async fn explained(context: &RequestContext, key: &Key, told: &Explan
             }
         }
     }
+    if wants_union {
+        remarks.union = union(context, key, timeout_ms).await;
+    }
     explain_json(key, told, remarks)
+}
+
+/// The union of a key's siblings; `None` if it has none, or they cannot be read or are too large.
+async fn union(context: &RequestContext, key: &Key, timeout_ms: u32) -> Option<UnionJson> {
+    let chosen = Consistency { available: true, ..Consistency::default() };
+    let (key, level) = (key.clone(), chosen.sent_level());
+    let get = Get { key, floor: Bytes::new(), level, timeout_ms, forwarded: false };
+    let read = Request::Get(Read::from(get).with_options(chosen.options()));
+    let Ok(Response::Got(reply)) = ask(context, read).await else { return None };
+    let read = GetResponse::from(reply);
+    let bytes: usize = read.values.iter().map(|(_, value)| value.bytes.len()).sum();
+    (read.is_conflict() && read.omitted == 0 && bytes <= UNION_BYTES_MAX)
+        .then(|| UnionJson::of(&read))
 }

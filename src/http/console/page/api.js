@@ -12,11 +12,12 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {{value?: string, value_base64?: string, dot: string, written_by: string, written_at: string, expires_at?: string}} Value
  * @typedef {{context: string, values: Value[], omitted: number, short?: boolean, further?: string[]}} Read `further` has the contexts of later pages
  * @typedef {Value & {label: string, live: boolean, via: string, parents: string[], earlier?: string}} Write
- * @typedef {{values: Value[], sides: {dot: string, changes: string[]}[], merged?: string, conflicts: string[]}} Ancestor
+ * @typedef {{merged?: string, conflicts: string[]}} Merge
+ * @typedef {Merge & {values: Value[], sides: {dot: string, changes: string[]}[]}} Ancestor
  * @typedef {{written_at: string, written_by: string, dot: string, based_on?: string, change: string, live: boolean, data_type?: string, member?: string, member_base64?: string,
  *   value?: string, value_base64?: string, score?: number | string, bytes: number, expires_at?: string}} Version
  * @typedef {{versions: Version[], next: string, readable_from: string | null}} VersionPage
- * @typedef {{slot: number, owners: string[], reasons: string[], outlook: string[], values: Write[], missing: string[], ancestor?: Ancestor}} Explanation
+ * @typedef {{slot: number, owners: string[], reasons: string[], outlook: string[], values: Write[], missing: string[], ancestor?: Ancestor, union?: Merge & {dots: string[]}}} Explanation
  * @typedef {{name?: string, name_base64?: string, value?: string, value_base64?: string, score?: number | string, index?: number}} Item a member of a collection
  * @typedef {Item & {via: string | null, written_by: string, written_at: string, added?: string, inherited?: string}} Contribution
  * @typedef {{bucket: string, key?: string, key_base64?: string, siblings: number, data_types?: string[]}} Listed
@@ -160,7 +161,7 @@ export async function read(key, level = '') {
 }
 
 /** @type {(key: Key) => Promise<Explanation>} */
-export const explain = async (key) => (await request(`v1/explain/${pathOf(key)}`)).json();
+export const explain = async (key) => (await request(`v1/explain/${pathOf(key)}?union`)).json();
 
 /**
  * Replaces exactly the values that `seen` has, and returns the dot of the new value.

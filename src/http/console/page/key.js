@@ -8,7 +8,7 @@ import * as api from './api.js';
 import { bytesOf, keyText } from './bytes.js';
 import { button, counted, failure, heading, html, notice } from './dom.js';
 import { graph } from './graph.js';
-import { format, merge, parse } from './json.js';
+import { indented } from './json.js';
 import { drawRing } from './ring.js';
 import { siblings } from './siblings.js';
 import { timeline } from './timeline.js';
@@ -39,28 +39,10 @@ function dropped(values, kept) {
 }
 
 /**
- * Merges JSON values. `isComplete` means that the merge has the changes of all writers.
- * @type {(documents: unknown[], ancestor: api.Ancestor | undefined) => {text: string, isComplete: boolean, remark: string}}
+ * The text editor, and in a conflict the offer to fill it with the node's merge. `remark` says what that keeps.
+ * @type {(read: api.Read, merge: api.Merge & {remark: string} | undefined, save: (text: string) => void) => {form: HTMLElement, offer?: HTMLElement}}
  */
-function merged(documents, ancestor) {
-  if (ancestor?.merged !== undefined) {
-    const remark = 'Merged with the common ancestor: the changes of all writers are kept, and what one removed stays removed.';
-    return { text: format(parse(ancestor.merged)), isComplete: true, remark };
-  }
-  /** @type {string[]} */
-  const disputed = [];
-  const text = format(merge(documents, disputed));
-  const remark = disputed.length
-    ? `The values disagree at ${disputed.join(', ')}. Saving keeps the latest value there, and drops the others.`
-    : 'Merged: every field and list element of every value is kept, also one that a writer had removed.';
-  return { text, isComplete: !disputed.length, remark };
-}
-
-/**
- * The text editor, and in a conflict the offer to fill it with a merge.
- * @type {(read: api.Read, ancestor: api.Ancestor | undefined, save: (text: string) => void) => {form: HTMLElement, offer?: HTMLElement}}
- */
-function editor({ values }, ancestor, save) {
+function editor({ values }, merge, save) {
   // A text area turns every carriage return into a line feed.
   const texts = values.map(({ value }) => (value !== undefined && value.length <= EDITED_MAX && !value.includes('\r') ? value : undefined));
   if (texts.includes(undefined)) {
@@ -71,31 +53,31 @@ function editor({ values }, ancestor, save) {
   const form = html('div', {}, area, values.length > 1 && remark, html('div', { class: 'row' }, saveButton));
   if (values.length < 2) return { form };
 
-  /** @type {ReturnType<typeof merged> | undefined} */
-  let result;
+  /** @type {string | undefined} */
+  let merged;
   const describe = () => {
     const kept = texts.lastIndexOf(area.value);
-    const shown = result?.text === area.value ? result : undefined;
+    const isMerge = merged === area.value;
     const loss = kept < 0 ? `Saving replaces ${dropped(values)}, and drops whatever this text lacks of them.` : `Saving keeps #${kept + 1}, and drops ${dropped(values, kept)}.`;
-    remark.textContent = shown?.remark ?? loss;
-    remark.className = `notice ${shown?.isComplete ? 'good' : 'warn'}`;
-    saveButton.className = shown?.isComplete ? 'primary' : '';
+    remark.textContent = merge && isMerge ? merge.remark : loss;
+    remark.className = `notice ${isMerge ? 'good' : 'warn'}`;
+    saveButton.className = isMerge ? 'primary' : '';
   };
   area.addEventListener('input', describe);
   describe();
 
-  const documents = texts.map(parse);
-  if (documents.includes(undefined)) return { form, offer: html('p', {}, 'Only JSON is merged automatically. To keep something of each value, combine them in the editor below.') };
-  if (ancestor?.conflicts.length) {
-    return { form, offer: notice('warn', `The writers have changed the same parts differently, so combine the values in the editor below. ${ancestor.conflicts.join('; ')}`) };
+  if (merge?.conflicts.length) {
+    return { form, offer: notice('warn', `The values disagree, so combine them in the editor below. ${merge.conflicts.join('; ')}`) };
   }
+  const text = merge?.merged;
+  if (text === undefined) return { form, offer: html('p', {}, 'Only JSON of up to 2 MiB is merged automatically. To keep something of each value, combine them in the editor below.') };
   const mergeAll = () => {
-    result = merged(documents, ancestor);
-    area.value = result.text;
-    area.rows = Math.min(result.text.split('\n').length + 1, 16);
+    merged = indented(text, Infinity) ?? text;
+    area.value = merged;
+    area.rows = Math.min(merged.split('\n').length + 1, 16);
     describe();
     form.scrollIntoView({ block: 'nearest' });
-    (result.isComplete ? saveButton : area).focus();
+    saveButton.focus();
   };
   return { form, offer: html('p', { class: 'row' }, button('Merge JSON', mergeAll, 'primary'), 'Combines the values into one, which you can check before you save it.') };
 }
@@ -162,8 +144,12 @@ export async function showKey(view, key, rights, written) {
 
   const { values, omitted } = read;
   // The explanation is another read, and may have found other siblings.
-  const isOfRead = (/** @type {api.Ancestor} */ { sides }) => sides.length === values.length && values.every(({ dot }) => sides.some((side) => side.dot === dot));
-  const ancestor = explanation.ancestor && isOfRead(explanation.ancestor) ? explanation.ancestor : undefined;
+  const isOfRead = (/** @type {string[]} */ dots) => dots.length === values.length && values.every(({ dot }) => dots.includes(dot));
+  const ancestor = explanation.ancestor && isOfRead(explanation.ancestor.sides.map(({ dot }) => dot)) ? explanation.ancestor : undefined;
+  const union = explanation.union && isOfRead(explanation.union.dots) ? explanation.union : undefined;
+  const merge = ancestor
+    ? { ...ancestor, remark: 'Merged with the common ancestor: the changes of all writers are kept, and what one removed stays removed.' }
+    : union && { ...union, remark: 'Merged: every field and list element of every value is kept, also one that a writer had removed.' };
   const level = html('select', {}, html('option', { value: '' }, 'bucket default'), ...['one', 'quorum', 'all'].map((name) => html('option', {}, name)));
   const ttl = html('input', { size: 10, placeholder: 'like 15m' });
   const [page, problem] = [html('div'), html('div')];
@@ -192,7 +178,7 @@ export async function showKey(view, key, rights, written) {
   /** @type {(value: api.Value, at: number) => HTMLElement} */
   const keep = (value, at) => html('div', { class: 'row keep' },
     button('Keep this value', () => save(bytesOf(value.value, value.value_base64), [value])), html('span', { class: 'quiet' }, `Drops ${dropped(values, at)}.`));
-  const { form, offer } = editor(read, ancestor, (text) => save(bytesOf(text), values));
+  const { form, offer } = editor(read, merge, (text) => save(bytesOf(text), values));
   page.append(html('div', {}, ...top,
     written !== undefined && outcome(read, written),
     read.short && notice('warn', 'Fewer replicas answered than the read level needs, so newer values may be missing.'),
