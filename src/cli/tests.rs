@@ -481,6 +481,7 @@ fn golden_siblings() {
         keys: vec![line(b"ann's", 2), line(&[0xff, b'x'], 4)],
         more: true,
         missing: vec!["d".to_owned(), "e".to_owned()],
+        lacks_quorum: false,
     };
     let silent = ["e".to_owned()];
     golden("siblings-list.txt", &siblings_text(&answer, &silent, Paint::Plain, str::to_owned));

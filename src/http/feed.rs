@@ -48,6 +48,8 @@ pub(crate) fn query(
         .with_prefix(query.key("prefix").unwrap_or_default())
         .with_conflicts_only(query.switch("conflicts")?)
         .with_cursor(cursor.as_deref().map(parse_cursor).transpose()?);
+    // The feed always goes on with the members that answer, and loses nothing by that.
+    query.switch("available")?;
     asked.patience_ms = query.patience()?;
     let asked = if !wants_events(headers) {
         let limit = query.number("limit", CHANGES_MAX)?.clamp(1, CHANGES_MAX);

@@ -84,6 +84,17 @@ impl Problem {
         Problem { partly_written: true, ..problem }
     }
 
+    /// The error for a list to which too few replicas have answered.
+    pub(crate) fn incomplete_list(missing: &[String]) -> Self {
+        let names = missing.join(", ");
+        let message =
+            format!("the list may lack keys, because these members do not answer: {names}");
+        let hint =
+            "ask again later or at another node, or add ?available to get what the others have";
+        let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE, LEVEL_NOT_MET, message, hint);
+        Problem { retryable: true, ..problem }
+    }
+
     /// The error of a node that is stopping, or that stopped before it could answer.
     pub(crate) fn stopping() -> Self {
         FailureReason::Stopped.into()

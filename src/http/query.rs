@@ -137,11 +137,9 @@ impl Query {
         Ok(u32::try_from(time.as_millis()).unwrap_or(u32::MAX))
     }
 
-    /// Takes the options of a list or of the feed. Returns how long it waits for members in each of
+    /// Takes the timeout of a list or of the feed. Returns how long it waits for members in each of
     /// its at most two rounds, in milliseconds. 0 stands for the node's default.
     pub(crate) fn patience(&mut self) -> Result<u32, Problem> {
-        // Both always go on with the members that answer, so a client may say so in any request.
-        self.switch("available")?;
         Ok(self.timeout()?.div_ceil(2))
     }
 

@@ -336,10 +336,9 @@ fn a_list_without_a_quorum_names_the_members_that_are_missing() {
         told.err
     );
     peers[0].run(&["export", "-r", "one"]).with(5);
-    // Existing scripts rely on `siblings list` succeeding while members are down.
-    let told = peers[0].run(&["siblings", "list"]).with(0);
+    let told = peers[0].run(&["siblings", "list"]).with(5);
     assert!(told.out.contains("No answer from n1 and n2"), "{}", told.out);
-    let told = peers[0].run(&["siblings", "list", "-o", "json"]).with(0);
+    let told = peers[0].run(&["siblings", "list", "--available", "-o", "json"]).with(0);
     assert_eq!(told.out, "[]\n");
     assert!(told.err.contains("no answer from n1 and n2"), "{}", told.err);
 }

@@ -38,7 +38,7 @@ Examples:
   ringdove siblings list -b carts --limit 10 -o json
 
 A conflict may be known to one member only. If members do not answer, or are still catching up after
-a split or a restart, the command names them, and exits with 0 all the same.")]
+a split or a restart, the command names them. If some keys lack a quorum, it exits with 5.")]
     List {
         /// Only keys in this bucket
         #[arg(short, long, value_name = "NAME", env = "RINGDOVE_BUCKET", hide_env = true)]
@@ -53,6 +53,9 @@ a split or a restart, the command names them, and exits with 0 all the same.")]
             value_parser = clap::value_parser!(u32).range(1..=100_000)
         )]
         limit: u32,
+        /// If too few replicas are reachable, go on with those that are
+        #[arg(long, env = "RINGDOVE_AVAILABLE", hide_env = true, value_parser = super::switch)]
+        available: bool,
     },
     /// The conflicting values of one key, numbered
     #[command(

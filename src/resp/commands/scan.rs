@@ -192,10 +192,15 @@ pub(super) fn listed_with_types(
         page.keys.iter().for_each(|it| settings.note_existing(&it.info.key));
         return Ok(page);
     }
-    Err(Reply::Error(format!(
+    Err(incomplete(&page.missing))
+}
+
+/// The error for a list to which too few replicas have answered.
+pub(super) fn incomplete(missing: &[String]) -> Reply {
+    Reply::Error(format!(
         "NOREPLICAS keys may be missing, because these members did not answer: {}",
-        page.missing.join(", ")
-    )))
+        missing.join(", ")
+    ))
 }
 
 /// Whether the connection's reads are local or available, and need none of these members. A list

@@ -4,8 +4,8 @@
 //! if keys of other buckets lie between them. A client that lists one bucket still expects to get
 //! keys.
 //!
-//! Invariant: the time for a response is bounded, however sparse the wanted keys are. Not here: the
-//! content of a page (`shard`).
+//! Invariants: the time for a response is bounded, however sparse the wanted keys are. A page that may
+//! lack keys is an error, unless the request is available. Not here: the content of a page (`shard`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use super::ask::{RequestContext, ask};
 use crate::http::problem::Problem;
+use crate::http::query::Query;
 use crate::http::reads;
 
 /// After this time the keys found so far are returned.
@@ -24,18 +25,30 @@ const LIST_TIME_BUDGET: Duration = Duration::from_secs(1);
 /// How many keys are asked for at a time while buckets are counted.
 const COUNTED_KEYS_PER_PAGE: u32 = 5_000;
 
+/// Takes the parameter `available` of a list. The policy of the list's bucket may stand for it.
+pub(super) fn is_available(
+    context: &RequestContext,
+    query: &mut Query,
+    bucket: Option<&str>,
+) -> Result<bool, Problem> {
+    let policy =
+        context.view().zip(bucket).and_then(|(view, it)| view.ring.policies.of(it).copied());
+    Ok(query.switch("available")? || policy.is_some_and(|it| it.available))
+}
+
 /// The keys that a client asks for, from as many pages as it takes. With bounds they are sorted.
 pub(super) async fn list(
     context: &RequestContext,
     asked: KeyQuery,
     bounds: Option<KeyBounds>,
+    is_available: bool,
 ) -> Result<TypedKeyPage, Problem> {
     let began = Instant::now();
     let budget = match asked.patience_ms {
         0 => LIST_TIME_BUDGET,
         ms => LIST_TIME_BUDGET.min(Duration::from_millis(ms.into())),
     };
-    let mut list = page(context, asked.clone().into_request(bounds.clone())).await?;
+    let mut list = page(context, asked.clone().into_request(bounds.clone()), is_available).await?;
     while began.elapsed() < budget
         && let Some(mut rest) = reads::next_page(&asked, &list)
     {
@@ -43,7 +56,9 @@ pub(super) async fn list(
         rest.patience_ms = rest.patience_ms.div_ceil(2);
         // The keys so far are a valid page, too. If the problem lasts, the client sees it when it
         // asks for the next page.
-        let Ok(more) = page(context, rest.into_request(bounds.clone())).await else { break };
+        let Ok(more) = page(context, rest.into_request(bounds.clone()), is_available).await else {
+            break;
+        };
         list.append(more);
     }
     Ok(list)
@@ -64,6 +79,7 @@ pub(super) struct BucketCounts {
 pub(super) async fn buckets(
     context: &RequestContext,
     after: String,
+    is_available: bool,
 ) -> Result<BucketCounts, Problem> {
     let began = Instant::now();
     let asked = |after| {
@@ -78,7 +94,7 @@ pub(super) async fn buckets(
         .into_request(None)
     };
     let mut counts = BucketCounts::default();
-    let mut keys = page(context, asked(after)).await?;
+    let mut keys = page(context, asked(after), is_available).await?;
     loop {
         keys.keys
             .into_iter()
@@ -89,14 +105,23 @@ pub(super) async fn buckets(
             return Ok(counts);
         }
         // As in `list`, a lasting problem shows when the client goes on from the cursor.
-        let Ok(more) = page(context, asked(counts.next.clone())).await else { return Ok(counts) };
+        let Ok(more) = page(context, asked(counts.next.clone()), is_available).await else {
+            return Ok(counts);
+        };
         keys = more;
     }
 }
 
-async fn page(context: &RequestContext, request: Request) -> Result<TypedKeyPage, Problem> {
+async fn page(
+    context: &RequestContext,
+    request: Request,
+    is_available: bool,
+) -> Result<TypedKeyPage, Problem> {
     match ask(context, request).await {
-        Ok(Response::ClusterAnswer(ClusterAnswer::Keys(page))) => Ok(page),
+        Ok(Response::ClusterAnswer(ClusterAnswer::Keys(page))) => {
+            let is_usable = is_available || page.missing.is_empty();
+            if is_usable { Ok(page) } else { Err(Problem::incomplete_list(&page.missing)) }
+        }
         Ok(_) => Err(Problem::wrong_answer()),
         Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),
     }

@@ -243,8 +243,9 @@ async fn handle_other_route(
         Route::Buckets => {
             let mut query = query;
             let after = query.take("after").unwrap_or_default();
+            let is_available = keys::is_available(context, &mut query, None)?;
             query.end()?;
-            Ok(json(render::json_line(&keys::buckets(context, after).await?)))
+            Ok(json(render::json_line(&keys::buckets(context, after, is_available).await?)))
         }
         Route::Changes(_) => unreachable!("the feed may be a stream, so `respond` serves it"),
         Route::Access => {
@@ -277,7 +278,9 @@ async fn handle_other_route(
         Route::Bucket(bucket) => {
             let mut query = query;
             let bounds = reads::key_bounds(&mut query)?;
-            let list = keys::list(context, reads::keys(bucket, query)?, bounds).await?;
+            let is_available = keys::is_available(context, &mut query, Some(&bucket))?;
+            let list =
+                keys::list(context, reads::keys(bucket, query)?, bounds, is_available).await?;
             Ok(reads::key_page(&list))
         }
     }
@@ -400,12 +403,14 @@ async fn cluster(
     view: View,
     mut query: Query,
 ) -> Result<FullResponse, Problem> {
+    let mut is_available = false;
     let asked = match view {
         View::Siblings => {
             let (bucket, limit) =
                 (query.take("bucket"), query.number("limit", DEFAULT_SIBLINGS_LIMIT)?);
             // Building a key in the bucket validates the bucket's name.
             bucket.as_ref().map(|bucket| Key::new(bucket, b"k")).transpose()?;
+            is_available = keys::is_available(context, &mut query, bucket.as_deref())?;
             Question::Siblings { bucket, limit }
         }
         View::Status => Question::Status,
@@ -415,6 +420,9 @@ async fn cluster(
     };
     query.end()?;
     let body: Bytes = match question(context, asked).await? {
+        Answer::Siblings(list) if list.lacks_quorum && !is_available => {
+            return Err(Problem::incomplete_list(&list.missing));
+        }
         Answer::Siblings(list) => return Ok(reads::siblings(&list)),
         Answer::Status(status) => {
             let placement = placement(context).await?;

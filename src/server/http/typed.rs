@@ -86,7 +86,7 @@ async fn union(context: &RequestContext, key: &Key, timeout_ms: u32) -> Option<U
     let (key, level) = (key.clone(), chosen.sent_level());
     let get = Get { key, floor: Bytes::new(), level, timeout_ms, forwarded: false };
     let read = Request::Get(Read::from(get).with_options(chosen.options()));
-    let Ok(Response::Got(reply)) = ask(context, read).await else { return None };
+    let Ok(Response::GetReply(reply)) = ask(context, read).await else { return None };
     let read = GetResponse::from(reply);
     let bytes: usize = read.values.iter().map(|(_, value)| value.bytes.len()).sum();
     (read.is_conflict() && read.omitted == 0 && bytes <= UNION_BYTES_MAX)

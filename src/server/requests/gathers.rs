@@ -186,6 +186,7 @@ impl Parts {
             (Response::Answer(Answer::Siblings(part)), Parts::Siblings { list, lines, .. }) => {
                 lines.extend(part.keys);
                 list.more |= part.more;
+                list.lacks_quorum |= part.lacks_quorum;
                 list.missing.extend(part.missing);
                 None
             }

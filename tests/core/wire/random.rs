@@ -193,8 +193,11 @@ fn request() -> impl Strategy<Value = Payload> {
     ];
     let line = ("[a-z]{1,9}", vec(any::<u8>(), 0..40), any::<u16>())
         .prop_map(|(bucket, key, siblings)| SiblingInfo { bucket, key, siblings });
-    let answer = (vec(line, 0..4), any::<bool>(), vec(".{0,9}", 0..3))
-        .prop_map(|(keys, more, missing)| Answer::Siblings(SiblingList { keys, more, missing }));
+    let answer = (vec(line, 0..4), any::<bool>(), vec(".{0,9}", 0..3), any::<bool>()).prop_map(
+        |(keys, more, missing, lacks_quorum)| {
+            Answer::Siblings(SiblingList { keys, more, missing, lacks_quorum })
+        },
+    );
     let code = prop_oneof![
         Just(FailureCode::Refused),
         Just(FailureCode::BadContext),

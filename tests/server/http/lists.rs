@@ -88,11 +88,21 @@ fn buckets_are_counted_across_pages_and_without_deleted_keys() {
 }
 
 #[test]
-fn a_page_without_a_quorum_says_that_it_is_incomplete() {
+fn a_list_without_a_quorum_is_an_error_unless_it_is_available() {
     let cluster = Cluster::start(&[1, 1, 1]);
     assert_eq!(cluster.http(0, "PUT /v1/kv/b/k?w=all", "v").status, 200);
     cluster.cut_off_first();
-    for options in ["", "sorted", "available&timeout=20s"] {
+    for list in ["kv/b?", "kv/b?sorted", "buckets?", "siblings?", "siblings?bucket=b"] {
+        let refused = cluster.http(0, &format!("GET /v1/{list}"), "");
+        assert_eq!(refused.status, 503, "{list}");
+        assert_eq!(refused.json()["error"]["code"], "level_not_met");
+        assert_eq!(cluster.http(0, &format!("GET /v1/{list}&available"), "").status, 200, "{list}");
+        assert_eq!(cluster.http(1, &format!("GET /v1/{list}"), "").status, 200, "{list}");
+    }
+    let mut redis = crate::redis::Redis::to(cluster.addrs[0]);
+    assert!(redis.ask("RD.SIBLINGS").text().starts_with("NOREPLICAS"));
+    assert_eq!(redis.ask("RD.SIBLINGS AVAILABLE"), crate::redis::Reply::Array(Vec::new()));
+    for options in ["available&sorted", "available&timeout=20s"] {
         let line = format!("GET /v1/kv/b?{options}");
         let alone = cluster.http(0, &line, "");
         assert_eq!((alone.status, alone.header("ringdove-short")), (200, Some("true")));

@@ -22,8 +22,8 @@ pub(crate) async fn siblings(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     match &args.command {
-        SiblingsCommand::List { bucket, limit } => {
-            list(common, bucket.clone(), *limit, output).await
+        SiblingsCommand::List { bucket, limit, available } => {
+            list(common, bucket.clone(), *limit, *available, output).await
         }
         SiblingsCommand::Show { key, level, options } => {
             show_one(common, key, level.with(*options), output).await
@@ -36,6 +36,7 @@ async fn list(
     common: &Common,
     bucket: Option<String>,
     limit: u32,
+    is_available: bool,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     if let Some(bucket) = &bucket {
@@ -52,6 +53,14 @@ async fn list(
             output.print(render::siblings_json(&found));
             render::siblings_caveats(&found, &silent).iter().for_each(|it| output.note(it));
         }
+    }
+    if found.lacks_quorum && !is_available {
+        return Err(CliError::new(
+            Exit::LevelNotMet,
+            "too few replicas have answered, so conflicts may be missing",
+            "the list is incomplete",
+            "run it again when `ringdove status` reports a healthy cluster, or add --available",
+        ));
     }
     Ok(Exit::Ok)
 }

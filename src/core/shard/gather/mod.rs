@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Epoch, MemberNumber, Token, View};
 use ringdove_protocol::wire::{
-    Answer, CopyProgress, Count, Counted, Explanation, FailureReason, Inspect, Inspected,
+    Answer, CopyProgress, Count, Counted, Explanation, FailureReason, Inspect, Inspected, Level,
     PeerMessage, Question, RecoveryState, Response, ShardProblems, SiblingInfo, SiblingList,
 };
 
@@ -36,6 +36,7 @@ pub(super) struct Gather {
     epoch: Epoch,
     /// Members whose answer may still come, with the class of slots that it is about.
     waiting: BTreeSet<(MemberNumber, u16)>,
+    /// Members that did not answer.
     missing: BTreeSet<MemberNumber>,
 }
 
@@ -43,7 +44,12 @@ pub(super) struct Gather {
 #[derive(Debug)]
 enum Gathering {
     Explain(Key, BTreeMap<MemberNumber, Inspected>),
-    Siblings { limit: usize, keys: BTreeMap<Key, u16>, more: bool },
+    Siblings {
+        limit: usize,
+        keys: BTreeMap<Key, u16>,
+        more: bool,
+        catching_up: BTreeSet<MemberNumber>,
+    },
     Status(Gathered),
 }
 
@@ -78,8 +84,8 @@ impl Gathers {
             },
             Question::Siblings { bucket, limit } => {
                 let limit = limit.clamp(1, limit_max);
-                let (keys, more) = (BTreeMap::new(), false);
-                let asked = Gathering::Siblings { limit: limit as usize, keys, more };
+                let (keys, more, catching_up) = (BTreeMap::new(), false, BTreeSet::new());
+                let asked = Gathering::Siblings { limit: limit as usize, keys, more, catching_up };
                 self.ask_counts(core, hints, anti_entropy, origin, asked, (bucket, limit));
             }
             // Of the problems that `doctor` reports, shards know only which data members lack.
@@ -218,13 +224,14 @@ impl Gathers {
         if gather.waiting.remove(&(from, class)) {
             match &mut gather.asked {
                 Gathering::Explain(..) => {}
-                Gathering::Siblings { keys, more, .. } => {
+                Gathering::Siblings { keys, more, catching_up, .. } => {
                     *more |= counted.more;
                     // A hint may conflict with what its replica has. While a member is down, its
                     // own name tells more than the names of those that keep its hints.
-                    let delivers_hints = counted.hints > 0 && gather.missing.is_empty();
+                    let delivers_hints =
+                        counted.hints > 0 && gather.missing.is_empty() && catching_up.is_empty();
                     if counted.behind > 0 || counted.recovering > 0 || delivers_hints {
-                        gather.missing.insert(from);
+                        catching_up.insert(from);
                     }
                     for (key, count) in counted.siblings {
                         // Replicas may disagree until they converge. The highest count is shown.
@@ -300,7 +307,7 @@ impl Gathers {
                 let explanation = Explanation::of(&view, &key, &replicas, names(&view, &missing));
                 core.reply(reply_to, token, Response::Answer(Answer::Explain(explanation)));
             }
-            Gathering::Siblings { limit, keys, more } => {
+            Gathering::Siblings { limit, keys, more, catching_up } => {
                 let more = more || keys.len() > limit;
                 let line = |(key, siblings): (Key, u16)| SiblingInfo {
                     bucket: key.bucket().to_owned(),
@@ -308,7 +315,12 @@ impl Gathers {
                     siblings,
                 };
                 let keys = keys.into_iter().take(limit).map(line).collect();
-                let list = SiblingList { keys, more, missing: names(&view, &missing) };
+                let lacks_quorum = view.ring.partitions.iter().any(|it| {
+                    let answered = it.row.iter().filter(|replica| !missing.contains(replica));
+                    answered.count() < Level::Quorum.needed(it.row.len())
+                });
+                let missing = names(&view, &(&missing | &catching_up));
+                let list = SiblingList { keys, more, missing, lacks_quorum };
                 core.reply(reply_to, Token(0), Response::Answer(Answer::Siblings(list)));
             }
             Gathering::Status(gathered) => {

@@ -95,7 +95,7 @@ export async function signIn(text) {
 
 /** @type {(bucket: string, limit: number) => Promise<{keys: Listed[], more: boolean, missing: string}>} */
 export async function conflicts(bucket, limit) {
-  const response = await request(`v1/siblings?${new URLSearchParams({ limit: String(limit), ...(bucket && { bucket }) })}`);
+  const response = await request(`v1/siblings?${new URLSearchParams({ available: 'true', limit: String(limit), ...(bucket && { bucket }) })}`);
   const missing = decodeURIComponent(response.headers.get('ringdove-missing') ?? '');
   return { keys: await response.json(), more: response.headers.get('ringdove-more') === 'true', missing };
 }
@@ -252,9 +252,9 @@ export function policyOf(bucket, all) {
   return all.find((it) => it.bucket === bucket) ?? prefixes.sort((a, b) => b.bucket.length - a.bucket.length)[0];
 }
 /** @type {(after: string) => Promise<{buckets: Record<string, number>, next: string, missing: string[]}>} */
-export const buckets = (after) => get(`buckets?${new URLSearchParams({ after })}`);
+export const buckets = (after) => get(`buckets?${new URLSearchParams({ available: 'true', after })}`);
 /** @type {(bucket: string, query: Record<string, string>) => Promise<{keys: Listed[], next: string, missing: string[]}>} */
-export const keys = (bucket, query) => get(`kv/${encodeURIComponent(bucket)}?${new URLSearchParams(query)}`);
+export const keys = (bucket, query) => get(`kv/${encodeURIComponent(bucket)}?available&${new URLSearchParams(query)}`);
 
 /**
  * @param {string} path

@@ -120,6 +120,10 @@ pub struct SiblingList {
     pub more: bool,
     /// The names of members that did not answer, or are catching up. Keys may then be missing.
     pub missing: Vec<String>,
+    /// Whether fewer than a quorum of some partition's replicas have answered. The list is then only
+    /// a part.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_quorum: bool,
 }
 
 /// One key with siblings.

@@ -151,16 +151,20 @@ fn switch(argument: &Bytes) -> Result<bool, Reply> {
     ringdove_protocol::switch::parse(&String::from_utf8_lossy(argument)).map_err(Reply::error)
 }
 
-/// `RD.SIBLINGS [BUCKET name] [LIMIT count] [FINAL]`: the keys with several values, and how many each
-/// has. The reply has no room for a warning, so `FINAL` asks for an error if keys may be missing.
+/// `RD.SIBLINGS [BUCKET name] [LIMIT count] [AVAILABLE] [FINAL]`: the keys with several values, and how
+/// many each has. The reply has no room for a warning, so `FINAL` asks for an error while any member
+/// is down or catching up.
 pub fn siblings(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let InBucket { bucket, arguments } = InBucket::of("RD.SIBLINGS", settings, arguments)?;
     let mut options = Options::from(&arguments, 1);
     let mut limit = 100;
     let mut must_be_final = false;
+    let policy = settings.ring.as_ref().and_then(|(ring, _)| ring.policies.of(&bucket));
+    let mut is_available = settings.write.available || policy.is_some_and(|it| it.available);
     while let Some(option) = options.next() {
         match option.as_str() {
             "LIMIT" => limit = u32::try_from(number(options.value()?)?).map_err(|_| syntax())?,
+            "AVAILABLE" => is_available = true,
             "FINAL" => must_be_final = true,
             _ => return Err(syntax()),
         }
@@ -178,6 +182,9 @@ pub fn siblings(settings: &mut Settings, arguments: &Arguments) -> StepResult {
                      or do not answer: {}",
                     list.missing.join(", ")
                 )));
+            }
+            if list.lacks_quorum && !is_available {
+                return Err(super::scan::incomplete(&list.missing));
             }
             let keys = list.keys.into_iter();
             let keys = keys

@@ -112,6 +112,7 @@ pub fn sample(kind: Kind) -> Sample {
                 siblings: 2,
             }],
             more: false,
+            lacks_quorum: false,
             missing: vec!["blue".to_owned()],
         })))),
         Kind::Summary => pack(Payload::Peer(PeerMessage::Summary(Summary {

@@ -230,14 +230,9 @@ export class Bucket<T> {
   }
 
   async *#pages(prefix: Key, options: Options): AsyncGenerator<KeyPage, void> {
-    const objection = (answer: Answer) => {
-      const page = options.available ? undefined : (JSON.parse(answer.text) as KeyPage);
-      if (!page || page.complete) return undefined;
-      return `the list may lack keys, because these members do not answer: ${page.missing.join(', ')}`;
-    };
     let after = '';
     do {
-      const call: Call = { method: 'GET', path: this.#path('kv'), query: { sorted: 'true', prefix, after }, objection };
+      const call: Call = { method: 'GET', path: this.#path('kv'), query: { sorted: 'true', prefix, after, available: String(options.available ?? false) } };
       const page = JSON.parse((await this.#cluster.send(call, options)).text) as KeyPage;
       yield page;
       after = page.next;

@@ -5,8 +5,6 @@ import time
 from collections.abc import MutableMapping
 from typing import Any, Protocol
 
-import httpx2
-
 from ._cluster import Call, Steps
 from ._errors import Refused
 from ._operations import Operations, bytes_in, key_bytes, key_text
@@ -43,15 +41,12 @@ class Listing:
         if self._after is None:
             return None
         query: dict[str, str | bytes] = {"sorted": "true", "prefix": self._prefix, "after": self._after}
-        page = (yield from self._bucket.send(Call("GET", self._bucket.path("kv"), query, objection=self._check))).json()
+        if self._bucket.options.get("available"):
+            query["available"] = "true"
+        page = (yield from self._bucket.send(Call("GET", self._bucket.path("kv"), query))).json()
         self.is_complete &= page["complete"]
         self._after = page["next"] or None
         return _keys_in(page["keys"])
-
-    def _check(self, response: httpx2.Response) -> str | None:
-        if self._bucket.options.get("available") or (page := response.json())["complete"]:
-            return None
-        return f"the list may lack keys, because these members do not answer: {', '.join(page['missing'])}"
 
 
 class Watch[T]:
