@@ -273,7 +273,7 @@ pub use ringdove_protocol::key::Key;
 #[doc(inline)]
 pub use ringdove_protocol::ring::{
     BadCopies, BadEventClasses, BadPattern, BucketPattern, BucketPolicy, ClusterId, Copies,
-    EventClasses, MemberNumber, NodeId, Token,
+    EventClasses, MemberNumber, NodeId, PolicyEdit, Token,
 };
 #[doc(inline)]
 pub use ringdove_protocol::types::{Amount, Content, Contribution, DataType, Decimal, Score};

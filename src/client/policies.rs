@@ -1,8 +1,8 @@
-//! Listing and changing bucket policies: `client.set_policy(&pattern, policy).await`.
+//! Listing and changing bucket policies: `client.edit_policy(&pattern, edit).await`.
 
 use super::{Client, RequestError};
 use ringdove_protocol::ring::steps::SettingChange;
-use ringdove_protocol::ring::{BucketPattern, BucketPolicy};
+use ringdove_protocol::ring::{BucketPattern, BucketPolicy, PolicyEdit};
 use ringdove_protocol::wire::{Answer, ChangeOutcome, ClusterRequest, Request, Response};
 
 impl<E: From<RequestError>> Client<E> {
@@ -14,30 +14,50 @@ impl<E: From<RequestError>> Client<E> {
         }
     }
 
-    /// Replaces the whole policy for a bucket name or prefix. This is a change of the ring: it
-    /// needs the admin role and a majority of the members, and is sent only once.
+    /// Changes some fields of the policy for a bucket name or prefix. A first policy starts from the one
+    /// that those buckets have by a prefix. This is a change of the ring: it needs the admin role and a
+    /// majority of the members, and is sent only once.
     ///
     /// ```no_run
-    /// use ringdove_client::{BucketPolicy, Client, RequestError};
+    /// use ringdove_client::{Client, PolicyEdit};
     ///
     /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// let mut policy = BucketPolicy::default();
-    /// policy.available = true;
-    /// client.set_policy(&"carts*".parse()?, policy).await?;
+    /// client.edit_policy(&"carts*".parse()?, PolicyEdit::default().available(true)).await?;
     /// # Ok(())
     /// # }
     /// ```
+    pub async fn edit_policy(
+        &self,
+        pattern: &BucketPattern,
+        edit: PolicyEdit,
+    ) -> Result<ChangeOutcome, E> {
+        let known = self.policies().await?.into_iter().collect();
+        self.change_setting(SettingChange::edit_policy(&known, pattern.clone(), edit)).await
+    }
+
+    /// Sets the whole policy for a bucket name or prefix. It is refused if it would return a field to its
+    /// default, or shorten the history. [`Client::edit_policy`] can do both.
     pub async fn set_policy(
         &self,
         pattern: &BucketPattern,
         policy: BucketPolicy,
     ) -> Result<ChangeOutcome, E> {
-        self.change_setting(SettingChange::SetPolicy { pattern: pattern.clone(), policy }).await
+        self.change_setting(SettingChange::SetPolicy {
+            pattern: pattern.clone(),
+            policy,
+            edit: None,
+        })
+        .await
     }
 
-    /// Removes the policy for exactly this name or prefix. The outcome says whether there was one.
+    /// Removes the policy for exactly this name or prefix. The outcome says whether there was one. It is
+    /// refused if it would delete history, so first remove that with [`Client::edit_policy`].
     pub async fn unset_policy(&self, pattern: &BucketPattern) -> Result<ChangeOutcome, E> {
-        self.change_setting(SettingChange::UnsetPolicy { pattern: pattern.clone() }).await
+        self.change_setting(SettingChange::UnsetPolicy {
+            pattern: pattern.clone(),
+            is_confirmed: false,
+        })
+        .await
     }
 
     async fn change_setting(&self, change: SettingChange) -> Result<ChangeOutcome, E> {

@@ -188,6 +188,14 @@ impl Control {
                     vec![change],
                 )
             }
+            (Phase::Member(members), Ask::Apply { basis, set })
+                if basis.is_empty() && set.needs_plan(&members.ring.copies()) =>
+            {
+                Err(RingRequest::Change.refused(
+                    "this would delete replicas, and leave fewer than three copies of each key",
+                    "confirm it by applying its plan, or with `ringdove apply --yes`",
+                ))
+            }
             (Phase::Member(_), Ask::Apply { basis, set }) => {
                 let (core, leadership, settings) =
                     (&mut self.core, &self.leadership, set.settings());

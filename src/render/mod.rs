@@ -57,7 +57,7 @@ pub(crate) use placement::{json_with_placement, members_json};
 pub(crate) use plan::{COPY_RATE, Volume, plan_json, plan_text};
 pub(crate) use plan_id::{basis_of, plan_id};
 pub(crate) use policies::{
-    buckets_json, dropped_flags, policies_json, policies_text, policy_command, redis_settings_text,
+    buckets_json, policies_json, policies_text, policy_command, redis_settings_text,
 };
 pub(crate) use rebalancing::{RemainingWork, aborted_copies_text, bars, changed_text};
 pub(crate) use renewals::{parse_conditions, renewed_json, unmet_conditions};

@@ -102,8 +102,7 @@ pub(crate) fn buckets_json(
         #[serde(skip_serializing_if = "Vec::is_empty")]
         databases: Vec<i64>,
     }
-    let mut all = Policies::default();
-    policies.iter().for_each(|(pattern, policy)| all.set(pattern, Some(*policy)));
+    let all = Policies::from_iter(policies.iter().cloned());
     let mut items =
         Vec::from_iter(policies.iter().map(|(pattern, policy)| (pattern.as_str(), *policy)));
     for (_, bucket) in redis.mapped() {
@@ -140,14 +139,6 @@ fn flags_of(policy: &BucketPolicy) -> Vec<String> {
         flags.push(format!("--events {}", shell::quote(policy.events.to_string())));
     }
     flags
-}
-
-/// The flags of an old policy that the new one has with no value at all.
-pub(crate) fn dropped_flags(old: &BucketPolicy, new: &BucketPolicy) -> Vec<String> {
-    let kept = flags_of(new);
-    let is_kept =
-        |flag: &String| kept.iter().any(|it| it.split(' ').next() == flag.split(' ').next());
-    flags_of(old).into_iter().filter(|flag| !is_kept(flag)).collect()
 }
 
 /// The command that sets this policy.

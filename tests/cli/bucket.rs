@@ -41,9 +41,11 @@ fn policies_are_set_listed_and_removed() {
     peer.fed(&["import", "-"], exported.as_bytes()).with(0);
     assert_eq!((expires("new"), expires("kept")), (true, false));
 
-    let note = run("bucket set cache-* --local").with(0).err;
-    let old = "set 'cache-*' --read-level one --write-level all --available --ttl 1h30m";
-    assert!(note.contains(old), "{note}");
+    run("bucket set cache-* --local --no-available").with(0);
+    run("bucket set cache-2 --no-ttl").with(0);
+    let listed = run("bucket list").with(0).out;
+    let rows = "cache-*  one     all     1h30m  local\ncache-2  one     all     none   local\n";
+    assert!(listed.contains(rows), "{listed}");
     run("bucket set pages --coordinator any").with(0);
     assert!(run("bucket list").with(0).out.contains("none  coordinator any\n"));
     assert!(run("bucket unset pages").with(0).err.contains("set pages --coordinator any"));
@@ -179,7 +181,8 @@ fn a_database_is_mapped_listed_exported_and_unmapped() {
     run("put old v").with(0);
     run("put new v -b sessions").with(0);
     assert_eq!(run("bucket map 1 empty").with(0).err, "");
-    let warning = run("bucket map 0 sessions").with(0).err;
+    assert!(run("bucket map 0 sessions").with(2).err.contains("add --yes"));
+    let warning = run("bucket map 0 sessions --yes").with(0).err;
     assert!(
         warning.contains("default has keys") && warning.contains("bucket unmap 0"),
         "{warning}"
@@ -200,7 +203,7 @@ fn a_database_is_mapped_listed_exported_and_unmapped() {
     let exported = run("export --format resp");
     assert!(exported.out.contains("new") && !exported.out.contains("old"), "{}", exported.out);
     assert!(exported.err.contains("the bucket default is left out"), "{}", exported.err);
-    assert!(run("bucket unmap 0").with(0).out.contains("is the bucket default"));
+    assert!(run("bucket unmap 0 --yes").with(0).out.contains("is the bucket default"));
     assert!(!run("bucket list").with(0).out.contains("database 0"));
     for wrong in
         ["bucket map 768 a", "bucket map x a", "bucket map 0 a/b", "bucket set a --events q"]

@@ -225,7 +225,8 @@ fn impossible_copies_are_refused_and_a_repeated_change_changes_nothing() {
         assert!(refused.err.contains(why), "{}", refused.err);
     }
     peer.run(&["apply", "zone", "ann=east"]).with(0);
-    let apply = ["apply", "copies", "east=1", "--wait", "10m", "-o", "json"];
+    let apply = ["apply", "copies", "east=1", "--yes", "--wait", "10m", "-o", "json"];
+    assert!(peer.run(&apply[..3]).with(2).err.contains("add --yes"));
     assert_eq!(peer.run(&apply).with(0).json()["changed"], true);
     assert_eq!(peer.run(&apply).with(0).json()["changed"], false);
     assert_eq!(peer.run(&["ring", "-o", "json"]).with(0).json()["copies"], 1);

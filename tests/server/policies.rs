@@ -16,7 +16,7 @@ impl Cluster {
     pub fn set_policy(&self, pattern: &str, edit: impl FnOnce(&mut BucketPolicy)) {
         let (pattern, mut policy) = (pattern.parse().unwrap(), BucketPolicy::default());
         edit(&mut policy);
-        block_on(self.client(self.nodes.len() - 1).set_policy(&pattern, policy)).unwrap();
+        block_on(self.client(self.nodes.len() - 1).edit_policy(&pattern, policy.into())).unwrap();
         for client in (0..self.nodes.len()).map(|node| self.client(node)) {
             eventually("a policy spreads", || match block_on(client.policies()).unwrap() {
                 all if all.contains(&(pattern.clone(), policy)) => Ok(()),

@@ -138,7 +138,7 @@ class Cluster:
         subprocess.run(["cc", "-O3", "-x", "c", "-", "-o", self.home / "pick"], input=PICKER.encode(), check=True)
         stride = min(SLOTS, max(1, SLOTS * 50_000 // keys)) if shape == "full-slots" else 1
         if shape == "serial":
-            self.first.run("bucket", "map", "0", "serial:all")
+            self.first.run("bucket", "map", "0", "serial:all", "--yes")
         with subprocess.Popen([self.home / "pick", str(keys), str(stride)], stdout=subprocess.PIPE) as picker:
             names = (line.rstrip() for line in picker.stdout or ())
             command = {"hash": [b"HSET", b"huge"], "serial": [b"MSET"]}.get(shape)

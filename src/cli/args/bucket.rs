@@ -29,7 +29,7 @@ pub(crate) struct PolicyArgs {
 /// What `bucket` can do.
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum BucketCommand {
-    /// Set or replace the policy of a bucket, or of all buckets with a prefix
+    /// Set or change the policy of a bucket, or of all buckets with a prefix
     Set(SetPolicyArgs),
     /// List the policies, and the Redis databases that are mapped
     #[command(after_help = "Examples:\n  ringdove bucket list\n  ringdove bucket list -o json")]
@@ -79,7 +79,7 @@ pub(crate) struct MapOptions {
     /// they are hidden from the database
     #[arg(long)]
     pub copy_keys: bool,
-    /// Do not ask if the database has keys. Only a terminal is asked
+    /// Do not ask before keys are hidden
     #[arg(long)]
     pub yes: bool,
 }
@@ -103,11 +103,12 @@ Examples:
   ringdove bucket set orders --strict             every read sees every completed write
   ringdove bucket set 'cache-*' -r one --ttl 1h   for all buckets whose names begin with cache-
   ringdove bucket set carts --history 7d          the past week can be read and restored
+  ringdove bucket set carts --no-ttl              removes one setting, and keeps the others
   ringdove bucket set pages --coordinator any     SET takes no hop; concurrent INCRs are not exact
 
-The command replaces the whole policy, so flags that are left out return to their defaults. A bucket
-gets the policy for its name, or else the one for its longest prefix. A read or write that names its
-level ignores --strict, --local and --available. A request that both reads and writes takes from the
+The command changes only what its flags name. A bucket gets the policy for its name, or else the one
+for its longest prefix, and its first policy starts from that. A read or write that names its level
+ignores --strict, --local and --available. A request that both reads and writes takes from the
 policy each level that it does not name.
 
 A cluster has at most 256 policies. A change needs the admin role and a quorum of the members: a
@@ -122,23 +123,11 @@ pub(crate) struct SetPolicyArgs {
     #[arg(value_name = "NAME")]
     pub pattern: BucketPattern,
     /// How many replicas must answer a read: one, quorum, all or a number
-    #[arg(
-        id = "policy_read_level",
-        short = 'r',
-        long = "read-level",
-        value_name = "LEVEL",
-        default_value = "quorum"
-    )]
-    pub read_level: Level,
+    #[arg(id = "policy_read_level", short = 'r', long = "read-level", value_name = "LEVEL")]
+    pub read_level: Option<Level>,
     /// How many replicas must have a write on disk
-    #[arg(
-        id = "policy_write_level",
-        short = 'w',
-        long = "write-level",
-        value_name = "LEVEL",
-        default_value = "quorum"
-    )]
-    pub write_level: Level,
+    #[arg(id = "policy_write_level", short = 'w', long = "write-level", value_name = "LEVEL")]
+    pub write_level: Option<Level>,
     /// Count replicas only, not nodes that keep a write for a replica that is down
     #[arg(id = "policy_strict", long = "strict")]
     pub strict: bool,
@@ -152,7 +141,7 @@ pub(crate) struct SetPolicyArgs {
     #[arg(long, value_name = "TIME", value_parser = parse_ttl)]
     pub ttl: Option<Duration>,
     /// Keep replaced and deleted values for this long, for `history`, `get --at`, `revert` and
-    /// three-way merges. Without this flag the history that exists is deleted
+    /// three-way merges.
     #[arg(long, value_name = "TIME", value_parser = parse_period)]
     pub history: Option<Duration>,
     /// Do not ask before history is deleted
@@ -160,10 +149,28 @@ pub(crate) struct SetPolicyArgs {
     pub yes: bool,
     /// Which replica runs Redis writes and commands on data types: the key's `preferred` one, so that
     /// they are exact while nothing fails, or `any`, which saves a hop
-    #[arg(long, value_name = "WHICH", default_value = "preferred")]
-    pub coordinator: CoordinatorChoice,
+    #[arg(long, value_name = "WHICH")]
+    pub coordinator: Option<CoordinatorChoice>,
     /// Send Redis clients these keyspace notifications, in the letters of notify-keyspace-events, such as
     /// KEA for all
     #[arg(id = "policy_events", long = "events", value_name = "CLASSES")]
     pub events: Option<EventClasses>,
+    /// Turn --strict off
+    #[arg(long, conflicts_with = "policy_strict")]
+    pub no_strict: bool,
+    /// Turn --local off
+    #[arg(long, conflicts_with = "policy_local")]
+    pub no_local: bool,
+    /// Turn --available off
+    #[arg(long, conflicts_with = "policy_available")]
+    pub no_available: bool,
+    /// Remove the default TTL
+    #[arg(long, conflicts_with = "ttl")]
+    pub no_ttl: bool,
+    /// Keep no history, and delete the one that exists
+    #[arg(long, conflicts_with = "history")]
+    pub no_history: bool,
+    /// Send no keyspace notifications
+    #[arg(long, conflicts_with = "policy_events")]
+    pub no_events: bool,
 }

@@ -183,6 +183,9 @@ pub(crate) struct ApplyArgs {
         value_parser = positive_duration
     )]
     pub wait: Option<Duration>,
+    /// Do not ask before the copies are lowered to fewer than three
+    #[arg(long, global = true)]
+    pub yes: bool,
     /// The change to make
     #[command(subcommand)]
     pub change: ApplyChange,

@@ -8,7 +8,7 @@ use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
 use crate::cli::ring_change::parse::{basis_of, copies, leaves, weights, zones};
-use crate::cli::ring_change::send::{ask, change, print};
+use crate::cli::ring_change::send::{Consent, ask, change, print};
 use crate::cli::ring_change::warnings::Warnings;
 
 /// Changes the ring.
@@ -19,12 +19,12 @@ pub(crate) async fn apply(
 ) -> Result<Exit, CliError> {
     let changes = requested_changes(&args.change)?;
     let basis = basis_of(&args.plan, &changes)?.to_owned();
-    change(common, basis, changes, args.wait, output).await
+    change(common, Consent { basis, is_confirmed: args.yes }, changes, args.wait, output).await
 }
 
 /// Pauses rebalancing between two steps.
 pub(crate) async fn pause(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
-    change(common, String::new(), ProposedChange::Pause.into(), None, output).await
+    change(common, Consent::default(), ProposedChange::Pause.into(), None, output).await
 }
 
 /// Resumes rebalancing.
@@ -33,12 +33,12 @@ pub(crate) async fn resume(
     args: &ResumeArgs,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
-    change(common, String::new(), ProposedChange::Resume.into(), args.wait, output).await
+    change(common, Consent::default(), ProposedChange::Resume.into(), args.wait, output).await
 }
 
 /// Cancels pending changes.
 pub(crate) async fn abort(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
-    change(common, String::new(), ProposedChange::Abort.into(), None, output).await
+    change(common, Consent::default(), ProposedChange::Abort.into(), None, output).await
 }
 
 /// `force-epoch`: forces a new ring when a majority of the members is gone for good.

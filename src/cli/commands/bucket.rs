@@ -1,6 +1,9 @@
 //! `bucket`: sets, lists and removes bucket policies. Not here: mapping Redis databases (`databases`).
 
-use ringdove_protocol::ring::{BucketPattern, BucketPolicy, EventClasses, Policies};
+use std::time::Duration;
+
+use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::ring::{BucketPattern, EventClasses, Policies, PolicyEdit};
 
 use super::databases::{self, Mapping};
 use super::keys;
@@ -10,7 +13,7 @@ use crate::cli::connection::{connect, connect_with};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::cli::output::confirm::{confirm, confirm_at_terminal};
+use crate::cli::output::confirm::confirm;
 use crate::cli::render;
 use crate::cli::requests::history_room::{SmallDisk, small_disk};
 use crate::cli::requests::redis_settings::redis_settings;
@@ -23,12 +26,12 @@ pub(crate) async fn bucket(
 ) -> Result<Exit, CliError> {
     match &args.command {
         BucketCommand::Set(set) => {
-            let policy = Some(policy_of(set));
-            change(common, Change { pattern: &set.pattern, policy, is_confirmed: set.yes }, output)
-                .await
+            let change =
+                Change { pattern: &set.pattern, edit: Some(edit_of(set)), is_confirmed: set.yes };
+            change_policy(common, change, output).await
         }
         BucketCommand::Unset { pattern, yes } => {
-            change(common, Change { pattern, policy: None, is_confirmed: *yes }, output).await
+            change_policy(common, Change { pattern, edit: None, is_confirmed: *yes }, output).await
         }
         BucketCommand::Map { database, bucket, options } => {
             let mapping = Mapping { database: *database, bucket: Some(bucket), options: *options };
@@ -43,15 +46,26 @@ pub(crate) async fn bucket(
     }
 }
 
-fn policy_of(args: &SetPolicyArgs) -> BucketPolicy {
-    let mut policy = BucketPolicy::default();
-    (policy.read_level, policy.write_level) = (args.read_level, args.write_level);
-    (policy.strict, policy.local, policy.available) = (args.strict, args.local, args.available);
-    policy.ttl_ms = args.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
-    policy.coordinator = args.coordinator;
-    policy.history_ms = args.history.map(|period| period.as_millis() as u64);
-    policy.events = args.events.unwrap_or_default();
-    policy
+fn edit_of(args: &SetPolicyArgs) -> PolicyEdit {
+    /// What a flag and its opposite ask for; `None` without either.
+    fn switch(on: bool, off: bool) -> Option<bool> {
+        (on || off).then_some(on)
+    }
+    fn period(time: Option<Duration>, off: bool) -> Option<Option<u64>> {
+        let ms = time.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+        (ms.is_some() || off).then_some(ms)
+    }
+    let events = args.events.or(args.no_events.then_some(EventClasses::NONE));
+    PolicyEdit::default()
+        .with(args.read_level, PolicyEdit::read_level)
+        .with(args.write_level, PolicyEdit::write_level)
+        .with(switch(args.strict, args.no_strict), PolicyEdit::strict)
+        .with(switch(args.local, args.no_local), PolicyEdit::local)
+        .with(switch(args.available, args.no_available), PolicyEdit::available)
+        .with(period(args.ttl, args.no_ttl), PolicyEdit::ttl_ms)
+        .with(period(args.history, args.no_history), PolicyEdit::history_ms)
+        .with(args.coordinator, PolicyEdit::coordinator)
+        .with(events, PolicyEdit::events)
 }
 
 async fn list(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
@@ -71,18 +85,17 @@ async fn list(common: &Common, output: &mut Output) -> Result<Exit, CliError> {
     Ok(Exit::Ok)
 }
 
-/// A new policy for a pattern, or its removal.
+/// An edit of the policy for a pattern, or without one the removal of that policy.
 struct Change<'a> {
     pattern: &'a BucketPattern,
-    policy: Option<BucketPolicy>,
-    /// Whether it may delete history, or begin one that may not fit, without asking.
+    edit: Option<PolicyEdit>,
+    /// Whether it may delete history without asking.
     is_confirmed: bool,
 }
 
-/// Replaces the policy for a pattern, or removes it.
-async fn change(
+async fn change_policy(
     common: &Common,
-    Change { pattern, policy, is_confirmed }: Change<'_>,
+    Change { pattern, edit, mut is_confirmed }: Change<'_>,
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     // A file with credentials may be a pipe, which can be read only once.
@@ -91,13 +104,17 @@ async fn change(
     let before = match client.policies().await {
         Err(error) if error.retryable() => return Err(error.into()),
         // If the list is refused, so is the change, which gives the better error.
-        listed => listed.unwrap_or_default(),
+        listed => Policies::from_iter(listed.unwrap_or_default()),
     };
-    let period = change_of_history(&before, pattern, policy);
+    let policy = edit.as_ref().map(|edit| edit.applied_to(before.of_pattern(pattern)));
+    let mut after = before.clone();
+    after.set(pattern, policy);
+    let period = after.of_pattern(pattern).history_ms.cmp(&before.of_pattern(pattern).history_ms);
     if !is_confirmed && period.is_lt() {
         let deed =
             format!("delete history of {pattern}, because its period would be shorter or none");
         confirm(&deed, "nothing was changed", output)?;
+        is_confirmed = true;
     }
     if period.is_gt()
         && let Some(SmallDisk { name, data, free }) = small_disk(&client, common, credentials).await
@@ -109,15 +126,16 @@ async fn change(
             render::words::size(data),
             render::words::size(free)
         ));
-        if !is_confirmed {
-            confirm_at_terminal("begin a history that may not fit", "nothing was changed", output)?;
-        }
     }
-    let outcome = match policy {
-        Some(policy) => client.set_policy(pattern, policy).await,
-        None => client.unset_policy(pattern).await,
+    let change = match edit {
+        Some(edit) => SettingChange::edit_policy(
+            &before,
+            pattern.clone(),
+            edit.may_delete_history(is_confirmed),
+        ),
+        None => SettingChange::UnsetPolicy { pattern: pattern.clone(), is_confirmed },
     };
-    let outcome = outcome.map_err(databases::failed)?;
+    let outcome = databases::send_setting(&client, change).await?;
     if outcome.changed && policy.is_some_and(|it| !it.events.is_none()) {
         databases::await_members(&client, outcome.epoch, output).await;
     }
@@ -137,81 +155,10 @@ async fn change(
             "these events send nothing by themselves: they need K or E, and a class such as A",
         );
     }
-    // `set` drops the flags that it is not given, which is easy to overlook.
-    let mut earlier = Policies::default();
-    before.iter().for_each(|(other, old)| earlier.set(other, Some(*old)));
-    let dropped =
-        earlier.of(pattern.as_str()).zip(policy).map(|(old, new)| render::dropped_flags(old, &new));
-    if let Some(dropped) = dropped.filter(|it| !it.is_empty()) {
-        output.note(&format!("{pattern} no longer has {}", render::words::list(&dropped)));
-    }
-    if let Some((_, old)) =
-        before.iter().find(|(other, old)| other == pattern && Some(*old) != policy)
-    {
-        let command = output.advice.complete(&render::policy_command(pattern, old));
-        output.note(&format!("to restore the previous policy: {command}"));
-    }
-    if let Some(policy) = policy
-        && let Some(merged) = with_inherited(&before, pattern, policy)
-    {
-        let command = output.advice.complete(&render::policy_command(pattern, &merged));
-        output.note(&format!(
-            "{pattern} no longer inherits the options of a prefix, because policies are not \
-             merged; to keep them: {command}"
-        ));
+    if outcome.changed && policy.is_none() {
+        let old = before.of_pattern(pattern);
+        let command = output.advice.complete(&render::policy_command(pattern, &old));
+        output.note(&format!("to set the removed options again: {command}"));
     }
     Ok(Exit::Ok)
-}
-
-/// How the period of history that a pattern has changes with its new policy.
-fn change_of_history(
-    before: &[(BucketPattern, BucketPolicy)],
-    pattern: &BucketPattern,
-    policy: Option<BucketPolicy>,
-) -> std::cmp::Ordering {
-    let mut policies = Policies::default();
-    before.iter().for_each(|(other, old)| policies.set(other, Some(*old)));
-    // With its `*`, a prefix matches itself and shorter prefixes, but no name.
-    let period = |policies: &Policies| policies.of(pattern.as_str()).and_then(|it| it.history_ms);
-    let old = period(&policies);
-    policies.set(pattern, policy);
-    period(&policies).cmp(&old)
-}
-
-/// A pattern's first policy together with what the pattern has inherited from a prefix until now.
-/// `None` if the policy takes nothing away.
-fn with_inherited(
-    before: &[(BucketPattern, BucketPolicy)],
-    pattern: &BucketPattern,
-    policy: BucketPolicy,
-) -> Option<BucketPolicy> {
-    let mut policies = Policies::default();
-    for (other, old) in before {
-        if other == pattern {
-            return None;
-        }
-        policies.set(other, Some(*old));
-    }
-    // With its `*`, a prefix matches shorter prefixes but no name.
-    let inherited = policies.of(pattern.as_str())?;
-    let default = BucketPolicy::default();
-    let mut merged = policy;
-    if policy.read_level == default.read_level {
-        merged.read_level = inherited.read_level;
-    }
-    if policy.write_level == default.write_level {
-        merged.write_level = inherited.write_level;
-    }
-    if policy.coordinator == default.coordinator {
-        merged.coordinator = inherited.coordinator;
-    }
-    merged.strict |= inherited.strict;
-    merged.local |= inherited.local;
-    merged.available |= inherited.available;
-    merged.ttl_ms = policy.ttl_ms.or(inherited.ttl_ms);
-    merged.history_ms = policy.history_ms.or(inherited.history_ms);
-    if policy.events.is_none() {
-        merged.events = inherited.events;
-    }
-    (merged != policy).then_some(merged)
 }

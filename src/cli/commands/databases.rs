@@ -19,7 +19,7 @@ use crate::cli::connection::{Client, connect, wrong_answer};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
-use crate::cli::output::confirm::confirm_at_terminal;
+use crate::cli::output::confirm::confirm;
 use crate::cli::render;
 use crate::cli::requests::key_pages::{KeyPages, KeyRange};
 use crate::cli::requests::redis_settings::redis_settings;
@@ -70,26 +70,23 @@ pub(super) async fn map(
             ),
         ));
     }
-    if let Some(has) = has.filter(|_| !options.yes) {
-        let deed = if options.copy_keys {
-            format!(
-                "copy the keys of database {database} from {old} to {new}, and switch to that \
-                 bucket. Programs must not write to the database meanwhile"
-            )
-        } else {
-            format!(
-                "hide the bucket {old}, which {has} keys, from all clients of database \
-                 {database}. With --copy-keys the database would keep them"
-            )
-        };
-        confirm_at_terminal(&deed, NOTHING_CHANGED, output)?;
+    if let Some(has) = has.filter(|_| !options.yes && !options.copy_keys) {
+        let deed = format!(
+            "hide the bucket {old}, which {has} keys, from all clients of database {database}. With \
+             --copy-keys the database would keep them"
+        );
+        confirm(&deed, NOTHING_CHANGED, output)?;
     }
     if copies {
         await_all_writes(&client).await?;
     }
     let copy = BucketCopy { common, from: &old, to: &new };
     let copied = if copies { Some(copy.copy(output).await?) } else { None };
-    let change = SettingChange::MapDatabase { database, bucket: bucket.map(str::to_owned) };
+    let change = SettingChange::MapDatabase {
+        database,
+        bucket: bucket.map(str::to_owned),
+        is_confirmed: true,
+    };
     let outcome = change_setting(&client, change, output).await.map_err(|mut error| {
         if copied.is_some() {
             // The same command would now be refused, because the new bucket has keys.
@@ -121,8 +118,8 @@ pub(super) async fn map(
         ));
     } else if let Some(has) = hidden_keys(&client, &old, &new).await {
         let undo = output.advice.complete(&match database_of(&old) == Some(database) {
-            true => format!("ringdove bucket unmap {database}"),
-            false => map_command(database, &old).to_string(),
+            true => format!("ringdove bucket unmap {database} --yes"),
+            false => map_command(database, &old).flags("--yes").to_string(),
         });
         output.note(&format!(
             "the bucket {old} {has} keys, which are now hidden from database {database}; nothing was \
@@ -199,7 +196,7 @@ pub(super) async fn await_members(client: &Client, epoch: u32, output: &mut Outp
 }
 
 /// The error for a change without a result. Unlike other ring changes, it is safe to repeat.
-pub(super) fn failed(error: RequestError) -> CliError {
+fn failed(error: RequestError) -> CliError {
     let is_undecided = matches!(error, RequestError::Undecided(_));
     let mut failure = CliError::from(error);
     if is_undecided {
@@ -216,14 +213,22 @@ pub(super) async fn change_setting(
     change: SettingChange,
     output: &mut Output,
 ) -> Result<ChangeOutcome, CliError> {
-    let answer = client.execute(Request::Cluster(ClusterRequest::Change(change))).await;
-    let Response::Answer(Answer::Changed(outcome)) = answer.map_err(failed)? else {
-        return Err(wrong_answer());
-    };
+    let outcome = send_setting(client, change).await?;
     if outcome.changed {
         await_members(client, outcome.epoch, output).await;
     }
     Ok(outcome)
+}
+
+/// Changes a setting of the cluster.
+pub(super) async fn send_setting(
+    client: &Client,
+    change: SettingChange,
+) -> Result<ChangeOutcome, CliError> {
+    match client.execute(Request::Cluster(ClusterRequest::Change(change))).await.map_err(failed)? {
+        Response::Answer(Answer::Changed(outcome)) => Ok(outcome),
+        _ => Err(wrong_answer()),
+    }
 }
 
 fn map_command(database: impl ToString, bucket: &str) -> Command {

@@ -66,7 +66,7 @@ pub(crate) async fn tokens(
             let (tokens, only) = (args.tokens.clone(), args.only);
             change(
                 common,
-                String::new(),
+                Default::default(),
                 ProposedChange::Revoke { tokens, only }.into(),
                 None,
                 output,

@@ -27,17 +27,6 @@ pub(in crate::cli) fn confirm(
     refused("the answer was not yes".to_owned(), "run the command again to do it")
 }
 
-/// Like [`confirm`], for a deed that can be undone. A script goes on without `--yes`.
-pub(in crate::cli) fn confirm_at_terminal(
-    deed: &str,
-    state: &str,
-    output: &mut Output,
-) -> Result<(), CliError> {
-    // A script may inherit the terminal as its input, and hide the question by a redirection.
-    let is_seen = can_ask(output) && io::stderr().is_terminal();
-    if is_seen { confirm(deed, state, output) } else { Ok(()) }
-}
-
 fn can_ask(output: &Output) -> bool {
     output.reads_stdin && output.format == Format::Table && io::stdin().is_terminal()
 }

@@ -29,7 +29,7 @@ pub(in crate::cli) fn past_error(bucket: &str, error: RequestError) -> CliError 
         HistoryError::NotKept => (
             "no_history",
             format!(
-                "to keep it from now on, add --history to the flags that `ringdove bucket list` shows:\n\
+                "to keep it from now on:\n\
                  {}",
                 Command::new("bucket set").argument(bucket).flags("--history 7d")
             ),

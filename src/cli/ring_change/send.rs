@@ -21,6 +21,7 @@ use crate::cli::connection::connect;
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
 use crate::cli::output::Output;
+use crate::cli::output::confirm::confirm;
 use crate::cli::render::{self, RemainingWork};
 
 /// The interval at which progress is polled.
@@ -28,9 +29,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often a node is asked for a ring that is decided, but has not reached it yet.
 const RING_POLLS_MAX: u32 = 8;
 
+/// What the user has agreed to in advance.
+#[derive(Debug, Default)]
+pub(crate) struct Consent {
+    /// The basis of the plan that the user has seen; empty without one.
+    pub basis: String,
+    /// Whether the command has `--yes`.
+    pub is_confirmed: bool,
+}
+
 pub(crate) async fn change(
     common: &Common,
-    basis: String,
+    Consent { mut basis, is_confirmed }: Consent,
     set: ChangeSet,
     wait: Option<Duration>,
     output: &mut Output,
@@ -46,10 +56,21 @@ pub(crate) async fn change(
         Some(_) => members(&client).await.unwrap_or_default(),
         None => Vec::new(),
     };
-    let lost = match &set.copies {
-        Some(after) => client.placement().await?.and_then(|it| lost_copies::of_factor(&it, after)),
-        None => None,
-    };
+    let placement = if set.copies.is_some() { client.placement().await? } else { None };
+    let mut lost = None;
+    if let Some((placement, after)) = placement.zip(set.copies.as_ref()) {
+        lost = lost_copies::of_factor(&placement, after);
+        if basis.is_empty() && set.needs_plan(&placement.copies) {
+            basis = client.plan(set.clone()).await?.info.basis;
+            if !is_confirmed {
+                let deed = format!(
+                    "delete replicas until each key has only {}, so that one lost disk can lose writes",
+                    after.total()
+                );
+                confirm(&deed, "nothing was changed", output)?;
+            }
+        }
+    }
     let warnings = Warnings::of(&client, &set).await;
     let changed = client.apply_on(&basis, set.clone()).await?;
     match previous.filter(|_| changed.changed && output.format == Format::Table) {

@@ -152,7 +152,7 @@ impl Problem {
                 ))
                 .effect("The remaining space is kept for clients' writes. The past cannot be read yet.")
                 .remedy(format!(
-                    "Free some space, or add a node. Or set the policy without `--history`, or remove it: {}.",
+                    "Free some space, or add a node. Or turn the history off with `--no-history`, or remove it: {}.",
                     unset.in_backticks()
                 ))
             }

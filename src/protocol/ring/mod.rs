@@ -27,6 +27,7 @@ mod partition;
 #[cfg(feature = "node")]
 pub mod planner;
 mod policy;
+mod policy_edit;
 mod preference;
 #[cfg(feature = "node")]
 pub mod preview;
@@ -52,6 +53,7 @@ pub use level::Level;
 pub use member::{ClusterId, MAX_NAME, Member, MemberNumber, NodeId, is_name};
 pub use partition::{Change, Partition, enough};
 pub use policy::{BadPattern, BucketPattern, BucketPolicy, POLICIES_MAX, Policies};
+pub use policy_edit::PolicyEdit;
 pub use preference::{BadCoordinator, CoordinatorChoice};
 pub use protocol::{PROTOCOL_MAX, PROTOCOL_MIN, protocol_of_peers, required_protocol};
 pub use redis::{DATABASES, RedisSettings, bucket_of_database, database_of};

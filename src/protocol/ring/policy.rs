@@ -170,6 +170,14 @@ fn retention_in(all: &[(BucketPattern, Retention)], (text, is_name): (&str, bool
     all.iter().rfind(|(pattern, _)| covers(pattern)).map(|(_, it)| *it).unwrap_or_default()
 }
 
+impl FromIterator<(BucketPattern, BucketPolicy)> for Policies {
+    fn from_iter<I: IntoIterator<Item = (BucketPattern, BucketPolicy)>>(list: I) -> Self {
+        let mut policies = Policies::default();
+        list.into_iter().for_each(|(pattern, policy)| policies.set(&pattern, Some(policy)));
+        policies
+    }
+}
+
 impl Policies {
     /// Whether no policy is set.
     #[inline]
@@ -217,6 +225,12 @@ impl Policies {
     /// The policy that applies to a bucket.
     pub fn of(&self, bucket: &str) -> Option<&BucketPolicy> {
         self.names.get(bucket).or_else(|| self.of_longest_prefix(bucket))
+    }
+
+    /// The policy that the buckets of a pattern have, by the pattern itself or by a wider one.
+    pub fn of_pattern(&self, pattern: &BucketPattern) -> BucketPolicy {
+        // With its `*`, a prefix matches itself and shorter prefixes, but no name.
+        self.of(pattern.as_str()).copied().unwrap_or_default()
     }
 
     fn of_longest_prefix(&self, mut front: &str) -> Option<&BucketPolicy> {

@@ -1,6 +1,7 @@
 //! Lists and changes bucket policies for HTTP clients.
 
 use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::ring::{BucketPattern, PolicyEdit};
 use ringdove_protocol::wire::{Answer, ClusterRequest, Request, Response};
 
 use super::ask::{RequestContext, ask};
@@ -15,6 +16,16 @@ pub(super) async fn list(context: &RequestContext) -> Result<FullResponse, Probl
         Ok(_) => Err(Problem::wrong_answer()),
         Err(problem) => Err(problem.unwrap_or_else(Problem::stopping)),
     }
+}
+
+/// Changes some fields of a policy, like [`change`].
+pub(super) async fn edit(
+    context: &RequestContext,
+    pattern: BucketPattern,
+    edit: PolicyEdit,
+) -> Result<FullResponse, Problem> {
+    let known = context.view().map(|view| view.ring.policies.clone()).unwrap_or_default();
+    change(context, SettingChange::edit_policy(&known, pattern, edit)).await
 }
 
 /// Sets or removes a policy, and answers once a majority of the members has the change.

@@ -227,16 +227,21 @@ async fn handle_other_route(
             policies::list(context).await
         }
         Route::Policy(pattern) => {
+            let mut query = query;
+            let is_confirmed = query.switch("confirm")?;
             query.end()?;
             check_unconditional(&head.headers)?;
-            let parse = if head.method == Method::PUT {
+            if head.method == Method::PUT {
                 check_type(&head.headers, &["application/json"])?;
-                http::policies::set
-            } else {
-                http::policies::unset
-            };
+            }
             let (body, _reservation) = read_body(context, body, MAX_POLICY_BYTES).await?;
-            policies::change(context, parse(pattern, &body)?).await
+            if head.method == Method::PUT {
+                let edit = http::policies::edit(&pattern, &body)?.may_delete_history(is_confirmed);
+                policies::edit(context, pattern, edit).await
+            } else {
+                policies::change(context, http::policies::unset(pattern, &body, is_confirmed)?)
+                    .await
+            }
         }
         Route::Console(resource) if context.http.has_console => Ok(resource.response()),
         Route::Console(_) => Err(console::turned_off()),

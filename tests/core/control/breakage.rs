@@ -187,7 +187,8 @@ fn a_bucket_that_needs_more_replicas_than_will_be_left_is_named() {
     net.run(20.0);
     let mut policy = BucketPolicy::default();
     policy.write_level = Level::Count(3);
-    let set = SettingChange::SetPolicy { pattern: "orders".parse().expect("a name"), policy };
+    let set =
+        SettingChange::SetPolicy { pattern: "orders".parse().expect("a name"), policy, edit: None };
     ask(&mut net, 0, Ask::Setting(set)).expect("decided");
     let text = warning(&net, vec![leave("n3", false)], "policy-not-met").expect("a warning");
     assert!(text.contains("bucket \"orders\""), "{text}");

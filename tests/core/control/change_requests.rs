@@ -80,7 +80,7 @@ fn a_policy_whose_leader_dies_is_decided_and_is_on_a_majority() {
         let leads = leading(&net);
         let asked = (leads + 1 + seed as usize % 4) % 5;
         let pattern = "carts".parse().expect("a name");
-        let set = SettingChange::SetPolicy { pattern, policy: Default::default() };
+        let set = SettingChange::SetPolicy { pattern, policy: Default::default(), edit: None };
         net.step(asked, Event::Asked(1, Ask::Setting(set)));
         let moment = net.rng.0.random_range(0.0..0.05);
         net.run(moment);

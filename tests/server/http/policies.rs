@@ -1,5 +1,7 @@
 //! Bucket policies over HTTP. `secret` has the roles that they need.
 
+use ringdove::client::Level;
+use ringdove::rt::block_on;
 use serde_json::{Value, json};
 
 use super::{Answer, ask};
@@ -70,4 +72,50 @@ fn concurrent_changes_all_take_effect_and_one_without_a_majority_is_unknown() {
     assert_eq!(put(&cluster, 1, "late", &json!({})).status, 200);
     let list = ask(cluster.addrs[1], "GET /v1/policies", &[], b"").json();
     assert_eq!(list.as_array().map(Vec::len), Some(10));
+}
+
+#[test]
+fn what_deletes_or_hides_data_is_refused_until_it_is_confirmed() {
+    let cluster = Cluster::start(&[1]);
+    let send =
+        |line: &str, body: &str| ask(cluster.addrs[0], line, &[JSON_BODY], body.as_bytes()).status;
+    let client = cluster.client(0);
+    let period = || block_on(client.policies()).unwrap().first().and_then(|(_, it)| it.history_ms);
+    assert_eq!(send("PUT /v1/policies/b", r#"{"history_ms":60000}"#), 200);
+    assert_eq!(send("PUT /v1/policies/b", r#"{"available":true}"#), 200);
+    assert_eq!(send("PUT /v1/policies/b", r#"{"history_ms":30000}"#), 409);
+    assert_eq!(send("PUT /v1/policies/b", r#"{"history_ms":null}"#), 409);
+    assert_eq!(send("DELETE /v1/policies/b", ""), 409);
+    assert_eq!(
+        send("POST /v1/apply", r#"{"changes":[{"change":"copies","copies":1}]}"#),
+        409
+    );
+    let whole = block_on(client.set_policy(&"b".parse().unwrap(), Default::default())).unwrap_err();
+    assert!(whole.to_string().contains("would drop available, history_ms"), "{whole}");
+    assert_eq!(period(), Some(60_000));
+    assert_eq!(send("PUT /v1/policies/b?confirm", r#"{"history_ms":30000}"#), 200);
+    assert_eq!(period(), Some(30_000));
+    assert_eq!(send("DELETE /v1/policies/b?confirm", ""), 200);
+    assert_eq!(period(), None);
+}
+
+#[test]
+fn concurrent_changes_of_different_fields_are_all_kept() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let bodies = [r#"{"available":true}"#, r#"{"ttl_ms":5000}"#, r#"{"read_level":"one"}"#];
+    std::thread::scope(|scope| {
+        for (addr, body) in cluster.addrs.iter().zip(bodies) {
+            scope.spawn(move || {
+                assert_eq!(
+                    ask(*addr, "PUT /v1/policies/b", &[JSON_BODY], body.as_bytes()).status,
+                    200
+                );
+            });
+        }
+    });
+    crate::eventually("the node has all three", || {
+        let (_, it) = block_on(cluster.client(0).policies()).unwrap()[0];
+        let has_all = it.available && it.ttl_ms == Some(5_000) && it.read_level == Level::One;
+        has_all.then_some(()).ok_or(format!("{it:?}"))
+    });
 }

@@ -83,7 +83,8 @@ pub(crate) fn control_messages() -> Vec<Vec<u8>> {
     let (after, ballot, ring) = (*after, *ballot, ring.clone());
     let (cluster, hash, actors) = (ring.cluster, ring.hash(), vec![Actor::new(1, 9)]);
     let pattern = "cache-*".parse().expect("a pattern");
-    let settings = vec![SettingChange::SetPolicy { pattern, policy: Default::default() }];
+    let settings =
+        vec![SettingChange::SetPolicy { pattern, policy: Default::default(), edit: None }];
     let wanted =
         ChangeRequest { number: 1, basis: "abc".to_owned(), changes: Vec::new(), settings };
     let messages = [

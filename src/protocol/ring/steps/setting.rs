@@ -1,31 +1,39 @@
 //! Changes of the settings that a ring holds: copies, policies, and those of the Redis front.
 //!
-//! Invariant: a setting under which requests could never succeed is refused.
+//! Invariants: a setting under which requests could never succeed is refused. So is a change that
+//! deletes history or may hide keys, unless it is confirmed, and one that drops what it does not name.
 
 use serde::{Deserialize, Serialize};
 
 use super::refusal::{Refused, refused};
 use crate::ring::policy::RETENTIONS_MAX;
+use crate::ring::policy_edit::dropped_fields;
 use crate::ring::redis::NOTIFYING_BUCKETS_MAX;
 use crate::ring::{
-    BucketPattern, BucketPolicy, Copies, DATABASES, EventClasses, Level, Member, POLICIES_MAX, Ring,
+    BucketPattern, BucketPolicy, Copies, DATABASES, EventClasses, Level, Member, POLICIES_MAX,
+    Policies, PolicyEdit, Ring,
 };
 
-/// A requested change of a setting. Unlike the released
-/// [`ProposedChange`](crate::wire::ProposedChange), this type can get new variants.
+/// A requested change of a setting.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SettingChange {
-    /// Replaces the whole policy for a pattern.
+    /// Sets the policy for a pattern.
     SetPolicy {
         /// The buckets of the policy.
         pattern: BucketPattern,
-        /// The new policy.
+        /// The new policy. With an `edit`, only a leader of protocol 11 reads it.
         policy: BucketPolicy,
+        /// The fields to change in the policy that those buckets have when the change is decided.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        edit: Option<PolicyEdit>,
     },
     /// Removes the policy for exactly this pattern, if there is one.
     UnsetPolicy {
         /// The buckets of the policy.
         pattern: BucketPattern,
+        /// Whether history may be deleted.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_confirmed: bool,
     },
     /// Changes the replication factor. Replica sets then grow or shrink one replica at a time.
     Copies(Copies),
@@ -35,6 +43,9 @@ pub enum SettingChange {
         database: i64,
         /// The bucket; `None` for the database's own.
         bucket: Option<String>,
+        /// Whether the keys of the database's present bucket may be hidden from it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_confirmed: bool,
     },
     /// Sets the keyspace notifications, as `CONFIG SET` does.
     Events {
@@ -47,19 +58,46 @@ pub enum SettingChange {
     CopyRate(Option<u64>),
 }
 
+impl SettingChange {
+    /// The change that edits the policy of a pattern. `known` are the policies that its sender knows.
+    pub fn edit_policy(known: &Policies, pattern: BucketPattern, edit: PolicyEdit) -> Self {
+        let policy = edit.applied_to(known.of_pattern(&pattern));
+        SettingChange::SetPolicy { pattern, policy, edit: Some(edit) }
+    }
+}
+
 /// A lower copy rate would keep members from ever catching up.
 const COPY_RATE_MIN: u64 = 10_000;
 
 pub(super) fn grant(next: &mut Ring, change: &SettingChange) -> Result<(), Refused> {
     let retentions = next.policies.retentions().to_vec();
     match change {
-        SettingChange::SetPolicy { pattern, policy } => {
-            check_policy(next, policy)?;
-            next.policies.set(pattern, Some(*policy));
+        SettingChange::SetPolicy { pattern, edit: Some(edit), .. } => {
+            let policy = edit.applied_to(next.policies.of_pattern(pattern));
+            set_policy(next, pattern, Some(policy), edit.may_delete_history)?;
         }
-        SettingChange::UnsetPolicy { pattern } => next.policies.set(pattern, None),
-        SettingChange::MapDatabase { database, bucket } => {
+        SettingChange::SetPolicy { pattern, policy, edit: None } => {
+            let dropped = dropped_fields(&next.policies.of_pattern(pattern), policy);
+            if !dropped.is_empty() {
+                return refused(
+                    format!("the new policy of {pattern} would drop {}", dropped.join(", ")),
+                    "name the fields to change, with `ringdove bucket set` of this release or `Client::edit_policy`",
+                );
+            }
+            set_policy(next, pattern, Some(*policy), false)?;
+        }
+        SettingChange::UnsetPolicy { pattern, is_confirmed } => {
+            set_policy(next, pattern, None, *is_confirmed)?;
+        }
+        SettingChange::MapDatabase { database, bucket, is_confirmed } => {
+            let before = next.policies.redis().bucket_of(*database);
             next.policies.redis_mut().map(*database, bucket.as_deref());
+            if !is_confirmed && next.policies.redis().bucket_of(*database) != before {
+                return refused(
+                    format!("this would hide the keys of database {database} from its clients"),
+                    "use `ringdove bucket map` of this release, which looks for such keys",
+                );
+            }
         }
         SettingChange::Events { bucket, classes } => {
             next.policies.redis_mut().set_events(bucket.as_deref(), *classes);
@@ -103,6 +141,26 @@ pub(super) fn grant(next: &mut Ring, change: &SettingChange) -> Result<(), Refus
         return refused(
             format!("a cluster has at most {POLICIES_MAX} bucket policies"),
             "cover several buckets with one prefix, or remove a policy: `ringdove bucket list`",
+        );
+    }
+    Ok(())
+}
+
+fn set_policy(
+    next: &mut Ring,
+    pattern: &BucketPattern,
+    policy: Option<BucketPolicy>,
+    may_delete_history: bool,
+) -> Result<(), Refused> {
+    policy.iter().try_for_each(|policy| check_policy(next, policy))?;
+    let period = next.policies.of_pattern(pattern).history_ms;
+    next.policies.set(pattern, policy);
+    if next.policies.of_pattern(pattern).history_ms < period && !may_delete_history {
+        return refused(
+            format!(
+                "this would delete history of {pattern}, because its period would be shorter or none"
+            ),
+            "confirm it with --yes, over HTTP with ?confirm, or in Rust with `PolicyEdit::may_delete_history`",
         );
     }
     Ok(())
@@ -186,7 +244,11 @@ mod tests {
     }
 
     fn set(pattern: &str, policy: BucketPolicy) -> SettingChange {
-        SettingChange::SetPolicy { pattern: pattern.parse().expect("a pattern"), policy }
+        SettingChange::SetPolicy {
+            pattern: pattern.parse().expect("a pattern"),
+            policy,
+            edit: None,
+        }
     }
 
     #[test]
@@ -197,7 +259,8 @@ mod tests {
         assert_eq!((with.policies.of("ab"), &with.partitions), (Some(&policy), &ring.partitions));
         assert_eq!(unpack(&pack(&with)), Ok(with.clone()));
         let pattern = "a*".parse().expect("a pattern");
-        let without = apply(&with, SettingChange::UnsetPolicy { pattern }).expect("a ring");
+        let without = apply(&with, SettingChange::UnsetPolicy { pattern, is_confirmed: false })
+            .expect("a ring");
         assert_eq!([&ring, &with, &without].map(is_packed), [false, true, false]);
     }
 

@@ -31,6 +31,13 @@ impl ChangeSet {
         ChangeSet { copies: Some(copies), ..self }
     }
 
+    /// Whether a ring with these copies takes this set only together with the basis of its plan, which
+    /// confirms it. With fewer than three copies, a write may be lost with a single disk.
+    #[doc(hidden)]
+    pub fn needs_plan(&self, present: &Copies) -> bool {
+        self.copies.as_ref().is_some_and(|it| it.total() < present.total().min(3))
+    }
+
     /// The changes of settings in this set.
     #[doc(hidden)]
     pub fn settings(&self) -> Vec<SettingChange> {

@@ -19,7 +19,8 @@ pub(super) fn with_policy(kind: Kind) -> Sample {
     (policy.read_level, policy.write_level) = (Level::One, Level::Count(2));
     (policy.strict, policy.local, policy.available, policy.ttl_ms) = (true, true, true, Some(900));
     let spoken = if kind == Kind::Cluster {
-        let change = ClusterRequest::Change(SettingChange::SetPolicy { pattern, policy });
+        let change =
+            ClusterRequest::Change(SettingChange::SetPolicy { pattern, policy, edit: None });
         Spoken::of(frame.map(|_| Request::Cluster(change)))
     } else {
         let list = PolicyList { policies: vec![(pattern, policy)] };

@@ -178,8 +178,10 @@ impl Moves {
                 }
                 let pattern = all_buckets();
                 RingChange::Setting(match policy {
-                    Some(policy) => SettingChange::SetPolicy { pattern, policy },
-                    None => SettingChange::UnsetPolicy { pattern },
+                    Some(policy) => {
+                        SettingChange::SetPolicy { pattern, policy, edit: Some(policy.into()) }
+                    }
+                    None => SettingChange::UnsetPolicy { pattern, is_confirmed: true },
                 })
             }
         })

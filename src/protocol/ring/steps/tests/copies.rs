@@ -265,7 +265,7 @@ fn a_member_hands_over_before_it_changes_its_zone() {
 fn impossible_copies_are_refused() {
     let policy = |policy| {
         let pattern = "carts".parse().expect("a pattern");
-        RingChange::Setting(SettingChange::SetPolicy { pattern, policy })
+        RingChange::Setting(SettingChange::SetPolicy { pattern, policy, edit: None })
     };
     let plain = BucketPolicy::default();
     let strict_local = policy(BucketPolicy { strict: true, local: true, ..plain });
