@@ -49,7 +49,6 @@ pub(crate) use data::note_salvage::has_damaged_notes;
 pub use data::revoked::revoked_tokens;
 pub use data::standalone::ran_alone;
 #[cfg(feature = "cli")]
-pub(crate) use data::standalone::synced_batches;
 pub use data::syncer::SyncMode;
 #[cfg(feature = "cli")]
 pub(crate) use listener::observers::OBSERVER_NAME;

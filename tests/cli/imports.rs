@@ -37,6 +37,41 @@ fn members(peer: &Peer) -> u32 {
 }
 
 #[test]
+fn a_key_that_differs_is_named_and_changed_only_on_request() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    let run = |lines: &str| lines.split("; ").for_each(|line| drop(peer.typed(line).with(0)));
+    let contents = || {
+        let of_line = |line: &str| {
+            let it: serde_json::Value = serde_json::from_str(line).expect("JSON");
+            let values = it["values"].as_array().into_iter().flatten().map(|it| &it["value"]);
+            json!([it["key"], it["value"], it["members"], Vec::from_iter(values)])
+        };
+        Vec::from_iter(peer.typed("export").with(0).out.lines().map(of_line))
+    };
+    run(
+        "put same 1; put value 1; set add more a; set add fewer a b; counter add sum 1; put type 1",
+    );
+    import(&peer, &large("set"), "").with(0);
+    let (exported, lines) = (contents(), [peer.typed("export").with(0).out]);
+    run(
+        "put value 2; set add more b; set remove fewer b; counter add sum 1; delete type; set add type a",
+    );
+    run("set remove big 7");
+    let changed = contents();
+
+    let told = import(&peer, &lines, "").with(1);
+    for key in ["value", "more", "fewer", "sum", "type", "big"] {
+        assert_says(&told, &format!("{key} exists with other contents"));
+    }
+    assert!(!told.err.contains("same"), "{}", told.err);
+    assert_eq!(contents(), changed);
+    import(&peer, &lines, "--replace").with(0);
+    assert_eq!(contents(), exported);
+    assert_eq!(import(&peer, &lines, "-o json").with(0).json()["written"], 0);
+}
+
+#[test]
 fn skip_existing_undoes_no_removal() {
     let dir = directory();
     let peer = Peer::start(dir.path());
@@ -69,15 +104,15 @@ fn skip_existing_names_a_large_collection_that_lacks_members() {
     peer.typed("set remove big 2000").with(0);
     let told = import(&peer, &lines, "--skip-existing").with(1);
     assert_says(&told, "line 1: incomplete: big existed and was left alone");
-    assert_says(&told, "import only lines 1 to 3 without --skip-existing");
+    assert_says(&told, "import only lines 1 to 3 with --as-siblings");
     assert_eq!(members(&peer), 2_000);
-    import(&peer, &lines, "").with(0);
+    import(&peer, &lines, "--as-siblings").with(0);
     assert_eq!(members(&peer), 2_001);
 
     let list = large("list");
     import(&peer, &list[..1], "").with(1);
     assert_says(&import(&peer, &list, "--skip-existing").with(1), "serial:q/big existed");
-    import(&peer, &list, "--from-line 2").with(0);
+    import(&peer, &list, "--from-line 2 --as-siblings").with(0);
 }
 
 #[test]
@@ -93,7 +128,7 @@ fn an_import_that_starts_within_a_collection_says_whether_it_is_complete() {
         peer.typed("delete big").with(0);
     }
     import(&peer, &lines[..1], "").with(1);
-    import(&peer, &lines, "--from-line 2").with(0);
+    import(&peer, &lines, "--from-line 2 --as-siblings").with(0);
     assert_eq!(members(&peer), 2_001);
 }
 
@@ -104,9 +139,12 @@ fn only_the_last_piece_of_a_split_export_completes_a_collection() {
     let lines = large("set");
     let twice = [lines[0].clone(), lines[0].clone(), lines[0].clone()];
     for piece in [&twice[..], &lines[1..2]] {
-        assert_says(&import(&peer, piece, "").with(1), "only 1 of the 3 parts of the set big");
+        assert_says(
+            &import(&peer, piece, "--as-siblings").with(1),
+            "only 1 of the 3 parts of the set big",
+        );
     }
-    import(&peer, &lines[2..], "").with(0);
+    import(&peer, &lines[2..], "--as-siblings").with(0);
     assert_eq!(members(&peer), 2_001);
 }
 

@@ -149,8 +149,12 @@ fn an_export_keeps_all_values_and_an_import_doubles_none() {
     };
     assert_eq!(counts(&["--skip-existing"]), [301, 0, 1]);
     assert_eq!(values(&to, "k1"), ["other"]);
-    assert_eq!(counts(&[]), [1, 301, 0]);
-    assert_eq!(counts(&["--from-line", "3"]), [0, 300, 0], "twice changes nothing");
+    assert_eq!(counts(&["--as-siblings"]), [1, 301, 0]);
+    assert_eq!(
+        counts(&["--from-line", "3", "--as-siblings"]),
+        [0, 300, 0],
+        "twice changes nothing"
+    );
     assert_eq!(values(&to, "k1"), ["1", "other"], "nothing is replaced");
     assert_eq!(values(&to, "both"), ["milk", "milk", "tea"]);
     let both = to.run(&["get", "both", "-o", "json"]).json();
@@ -164,8 +168,6 @@ fn an_export_keeps_all_values_and_an_import_doubles_none() {
     assert_eq!(values(&from, "k7"), ["7"]);
     let wrong = from.fed(&["import", "-"], b"k7\t7\n").with(2);
     assert!(wrong.err.contains("`put --lines` reads other forms"), "{}", wrong.err);
-    let data = dir.path().join("to");
-    from.run(&["import", data.to_str().expect("UTF-8"), "--from-line", "2"]).with(2);
 }
 
 /// The list counts a value that only one replica has. A quorum read misses it, so the export must

@@ -155,7 +155,7 @@ pub(crate) struct ExportArgs {
 const IMPORT_EXAMPLES: &str = "\
 Examples:
   ringdove import all.jsonl                 what `ringdove export` printed
-  ringdove import all.jsonl --skip-existing
+  ringdove import all.jsonl --replace       also the keys that have changed since
   ringdove import all.jsonl.gz              gzip is unpacked
   ringdove import - < all.jsonl
   ringdove import /srv/backups/monday       what `ringdove backup` made
@@ -164,26 +164,24 @@ Examples:
   ringdove import redis://HOST              copies it, also if it is a cluster
   ringdove import redis://HOST --verify     compares both sides
 
+A key that exists with the same contents is unchanged. One with other contents is left alone and
+named, and the command exits with 1. --skip-existing, --replace and --as-siblings ask for something
+else. A key that was deleted since the export comes back.
+
 A URL may be redis://USER:PASSWORD@HOST:PORT/DATABASE, or rediss:// for TLS. The password can also
-be in REDISCLI_AUTH. Each key of the server replaces the one here, and each database becomes the
-bucket that SELECT chooses for it. The rest of this text is about files and directories.
+be in REDISCLI_AUTH. Each database becomes the bucket that SELECT chooses for it.
 
-A key that has other values keeps them: they and the imported ones become siblings. In a serial
-bucket its line fails. Values expire when they would have in their old cluster. Those that have
-expired already are counted and left out.
+Values expire when they would have in their old cluster. Those that have expired already are
+counted and left out.
 
-A collection gets the members that it lacks. A counter or a member that exists with other contents
-keeps them, and its line counts as failed. With --skip-existing, no key that exists is changed.
-If a large collection is left incomplete, the command names it and does not exit with 0.
-
-If an import does not finish, run it again: no value is doubled. But values that were replaced or
-deleted since the first import come back.
+If an import does not finish, run it again: no value is doubled. If a large collection is left
+incomplete, the command names it, says how to complete it, and does not exit with 0.
 
 A backup holds the keys of one node. If the cluster had more members than replicas, import the
 backup of each member.
 
 A data directory is for a node that ran alone and then joined a cluster with a new directory. With
---skip-existing it may also be that of a removed member, and is then read like a backup.";
+--skip-existing it may also be that of a removed member.";
 
 /// The arguments of `import`.
 #[derive(Debug, Clone, Args)]
@@ -198,9 +196,15 @@ pub(crate) struct ImportArgs {
     /// of a Redis server
     #[arg(value_name = "FILE|-|DIRECTORY|URL")]
     pub source: PathBuf,
-    /// Leave every key alone that exists already
-    #[arg(long)]
+    /// Do not name the keys that exist with other contents, and exit with 0 all the same
+    #[arg(long, group = "existing")]
     pub skip_existing: bool,
+    /// Replace the keys that exist with other contents
+    #[arg(long, group = "existing")]
+    pub replace: bool,
+    /// Add to the keys that exist: values become siblings, and collections get the members that they lack
+    #[arg(long, group = "existing")]
+    pub as_siblings: bool,
     /// With a damaged backup: import what is readable; keys may be missing or have an older state
     #[arg(long)]
     pub salvage: bool,
@@ -208,10 +212,10 @@ pub(crate) struct ImportArgs {
     #[arg(short = 'b', long = "bucket", value_name = "NAME")]
     pub into: Option<String>,
     /// With a URL: only report what would not fit, the disk space, and the commands that differ
-    #[arg(long, conflicts_with_all = ["verify", "skip_existing"])]
+    #[arg(long, conflicts_with_all = ["verify", "existing"])]
     pub dry_run: bool,
     /// With a URL: only compare the server and this cluster, and name each difference
-    #[arg(long, conflicts_with = "skip_existing")]
+    #[arg(long, conflicts_with = "existing")]
     pub verify: bool,
     #[command(flatten)]
     pub level: WriteArgs,
@@ -222,4 +226,28 @@ pub(crate) struct ImportArgs {
     pub from_line: Option<u64>,
     #[command(flatten)]
     pub pace: PaceArgs,
+}
+
+/// What an import does with a key that exists with other contents.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Existing {
+    /// It leaves the key alone, names it, and fails.
+    #[default]
+    Report,
+    /// It leaves the key alone, and counts it.
+    Skip,
+    Replace,
+    /// It writes what the key lacks.
+    Add,
+}
+
+impl ImportArgs {
+    pub(crate) fn existing(&self) -> Existing {
+        match self {
+            ImportArgs { skip_existing: true, .. } => Existing::Skip,
+            ImportArgs { replace: true, .. } => Existing::Replace,
+            ImportArgs { as_siblings: true, .. } => Existing::Add,
+            _ => Existing::Report,
+        }
+    }
 }

@@ -50,7 +50,9 @@ pub(crate) use data::{
     LinesFormat, OptionArgs, PutArgs, ReadArgs, WriteArgs,
 };
 pub(crate) use history::{HistoryArgs, RevertArgs};
-pub(crate) use keys::{BoundArgs, ExportArgs, ExportFormat, ImportArgs, KeysArgs, PaceArgs};
+pub(crate) use keys::{
+    BoundArgs, Existing, ExportArgs, ExportFormat, ImportArgs, KeysArgs, PaceArgs,
+};
 #[cfg(target_os = "linux")]
 pub(crate) use lease::RunArgs;
 pub(crate) use lease::{AcquireArgs, HeldArgs, LeaseArgs, LeaseCommand, LeaseName};
@@ -377,6 +379,7 @@ mod tests {
         "after",
         "all",
         "all_buckets",
+        "as_siblings",
         "at",
         "base",
         "blind",
@@ -439,6 +442,7 @@ mod tests {
         "purge",
         "put",
         "rejoin",
+        "replace",
         "restored",
         "retry",
         "reverse",

@@ -1,26 +1,28 @@
 //! Imports one key with all its values, from an export or a backup.
 //!
-//! A value that has expired meanwhile is left out, and counted. Every other value is written as a
-//! sibling of those that the key has, unless it is one of them already. So nothing is replaced, and
-//! a second import of the same lines changes nothing.
+//! A value that has expired meanwhile is left out, and counted. A key that exists is changed only if
+//! the user has asked for that, and a second import of the same lines changes nothing.
 //!
 //! The writes get new operation IDs. With its original ID, a value that was deleted meanwhile would
 //! stay deleted, because a node that remembers the ID takes the write for a retry.
 
 use async_channel::Sender;
+use ringdove_client::Terms;
 use ringdove_protocol::causality::Value;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::DataType;
-use ringdove_protocol::wire::{Consistency, Request};
+use ringdove_protocol::wire::{Command, Consistency, Request};
 
 use super::multiline::{Effect, Piece};
 use super::request::{ImportOptions, ImportTerms, LineOutcome, Worker, WorkerEvent};
 use super::typed::CONTRADICTED;
+use crate::cli::args::Existing;
 use crate::cli::args::expiry::{Expiry, is_same_deadline};
 use crate::cli::error::type_names::noun;
-use crate::cli::input::Entry;
+use crate::cli::input::{Entry, TypedLine};
 use crate::cli::requests::reads::is_counter;
-use crate::cli::typed::import::{KeyOrigin, MAY_EXIST, Presence};
+use crate::cli::typed::import::{KeyOrigin, LEFT_ALONE, MAY_EXIST, Presence};
+use crate::cli::typed::run;
 
 impl Worker {
     /// Imports the line with this number, and records its part in a key of several lines.
@@ -28,26 +30,28 @@ impl Worker {
         &self,
         key: &Key,
         (number, entry): (u64, Entry),
-        ImportOptions { chosen, skip_existing }: ImportOptions,
+        ImportOptions { chosen, existing }: ImportOptions,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
         let piece = Piece::of(number, &entry);
         let earlier = piece.as_ref().map(|it| self.multiline.earlier(it)).unwrap_or_default();
-        let origin = KeyOrigin::new(skip_existing, earlier.is_new);
+        let origin = KeyOrigin::new(existing, earlier.is_new);
         let beside = entry.types.is_mixed() && earlier.is_found;
         let terms = ImportTerms { chosen, origin: &origin, beside };
-        let (outcome, presence) = match &entry.typed {
-            Some(line) => self.import_typed(key, line, terms, done).await,
-            None => {
-                let outcome = self.import_values(key, entry, terms, done).await;
-                let presence = match outcome {
-                    LineOutcome::Written | LineOutcome::Unchanged => Some(Presence::Whole),
-                    LineOutcome::Skipped => Some(Presence::Absent),
-                    _ => None,
-                };
-                (outcome, presence)
-            }
+        let replaces = existing == Existing::Replace && !earlier.is_new;
+        // One line of several cannot show that its key is equal.
+        let (mut outcome, mut presence) = match replaces && piece.is_some() {
+            true => (LineOutcome::Skipped, None),
+            false => self.import_line(key, &entry, terms, done).await,
         };
+        if matches!(outcome, LineOutcome::Skipped) && replaces {
+            (outcome, presence) = self.replace(key, &entry, terms, done).await;
+        } else if matches!(outcome, LineOutcome::Skipped) && existing == Existing::Report {
+            self.values.failed.add(entry.values.len().max(1));
+            outcome = LineOutcome::Failed(format!(
+                "{key} exists with other contents, so {LEFT_ALONE}, and --as-siblings adds to it"
+            ));
+        }
         if let Some(piece) = piece {
             let has_written = matches!(outcome, LineOutcome::Written | LineOutcome::Unknown(_));
             let is_void = matches!(outcome, LineOutcome::Expired | LineOutcome::NoValue);
@@ -57,11 +61,56 @@ impl Worker {
         outcome
     }
 
+    /// Writes what the key lacks of a line, unless it must be left alone.
+    async fn import_line(
+        &self,
+        key: &Key,
+        entry: &Entry,
+        terms: ImportTerms<'_>,
+        done: &Sender<WorkerEvent>,
+    ) -> (LineOutcome, Option<Presence>) {
+        if let Some(line) = &entry.typed {
+            return self.import_typed(key, line, terms, done).await;
+        }
+        let outcome = self.import_values(key, entry, terms, done).await;
+        let presence = match outcome {
+            LineOutcome::Written | LineOutcome::Unchanged => Some(Presence::Whole),
+            LineOutcome::Skipped => Some(Presence::Absent),
+            _ => None,
+        };
+        (outcome, presence)
+    }
+
+    /// Deletes a key, whatever types it has, and writes a line in its place.
+    async fn replace(
+        &self,
+        key: &Key,
+        entry: &Entry,
+        terms: ImportTerms<'_>,
+        done: &Sender<WorkerEvent>,
+    ) -> (LineOutcome, Option<Presence>) {
+        let has_expired =
+            |line: &TypedLine| line.value.expires_at.is_some_and(|at| Expiry::At(at).has_passed());
+        if entry.typed.as_ref().is_some_and(has_expired) {
+            self.values.expired.add(1);
+            return (LineOutcome::Expired, None);
+        }
+        let write = Terms { write: terms.chosen, ..Terms::default() };
+        if let Err(failed) =
+            self.retried(key, done, |_| run(&self.client, key, [Command::Delete], write)).await
+        {
+            self.values.failed.add(entry.values.len().max(1));
+            return (failed, None);
+        }
+        terms.origin.note_missing(false);
+        self.import_line(key, entry, terms, done).await
+    }
+
     /// Writes those values of a line that the key does not have.
     async fn import_values(
         &self,
         key: &Key,
-        entry: Entry,
+        entry: &Entry,
         ImportTerms { chosen, origin, beside }: ImportTerms<'_>,
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
@@ -70,8 +119,8 @@ impl Worker {
         }
         let is_live = |index: &usize| !entry.expiry(*index).is_some_and(Expiry::has_passed);
         let live: Vec<usize> = (0..entry.values.len()).filter(is_live).collect();
-        self.values.expired.add(entry.values.len() - live.len());
         if live.is_empty() {
+            self.values.expired.add(entry.values.len());
             return LineOutcome::Expired;
         }
         if key.is_serial() && live.len() > 1 {
@@ -123,6 +172,7 @@ impl Worker {
             return LineOutcome::Skipped;
         }
         let (mut how, mut expired) = (LineOutcome::Unchanged, entry.values.len() - live.len());
+        self.values.expired.add(expired);
         // Values that are there already are counted first, so that a failed write hides none.
         let mut missing = Vec::new();
         for (index, twin) in live.into_iter().zip(twins) {

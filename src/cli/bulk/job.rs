@@ -155,9 +155,9 @@ impl Job<'_> {
         summary.problems.sort_by_key(|problem| problem.line);
         summary.seconds = started.elapsed().as_secs_f64();
         summary.interrupted = bell.try_recv().is_ok();
-        if let BulkAction::Import(ImportOptions { skip_existing, .. }) = self.request {
+        if let BulkAction::Import(ImportOptions { existing, .. }) = self.request {
             let has_stopped = rest.has_stopped() || summary.interrupted;
-            let ending = Ending { skip_existing, has_stopped, has_line_numbers: !summary.listed };
+            let ending = Ending { existing, has_stopped, has_line_numbers: !summary.listed };
             for key in multiline.incomplete(&client, ending).await {
                 if key.is_changed {
                     rest.include(key.first_line);

@@ -107,7 +107,7 @@ pub(crate) async fn import(
     output: &mut Output,
 ) -> Result<Exit, CliError> {
     let chosen = args.level.with(args.options);
-    let request = BulkAction::Import(ImportOptions { chosen, skip_existing: args.skip_existing });
+    let request = BulkAction::Import(ImportOptions { chosen, existing: args.existing() });
     let lines = LinesArgs { from_line: args.from_line, ..of_json(args.pace.in_flight) };
     let job = Job { common, bucket: None, lines, request };
     let mut summary = Summary::of_imports();

@@ -2,7 +2,7 @@
 //!
 //! Invariant: if the cluster has a part of such a key and may lack the rest, the key is reported. No
 //! import can tell a removed member from one that an interrupted import has not written, so that also
-//! holds for a key that `--skip-existing` leaves alone.
+//! holds for a key that the import leaves alone.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,6 +13,7 @@ use ringdove_protocol::key::{DEFAULT_BUCKET, Key};
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{Command, CommandResult};
 
+use crate::cli::args::Existing;
 use crate::cli::connection::Client;
 use crate::cli::error::type_names::value_noun;
 use crate::cli::input::Entry;
@@ -150,7 +151,7 @@ impl Lines {
 /// How an import has ended.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ending {
-    pub skip_existing: bool,
+    pub existing: Existing,
     /// Whether it has stopped before the end of its input.
     pub has_stopped: bool,
     /// Whether the numbers of its lines mean something to the user.
@@ -200,9 +201,9 @@ impl Progress {
 
     /// Says what an incomplete key lacks, and how to complete it.
     fn describe(&self, key: &Key, ending: Ending) -> String {
-        let skips = ending.skip_existing;
+        let skips = matches!(ending.existing, Existing::Report | Existing::Skip);
         if let Some(found) = self.input_shortfall().filter(|_| !ending.has_stopped) {
-            let how = if skips { " without --skip-existing" } else { "" };
+            let how = if ending.existing == Existing::Add { "" } else { " with --as-siblings" };
             return format!(
                 "the input has only {found} {key}; to complete that key, import its other lines{how}"
             );
@@ -218,11 +219,11 @@ impl Progress {
             true => format!("repeat the import with --from-line {first_line}"),
             false => "repeat the import".to_owned(),
         };
-        // Without --skip-existing the whole input would change other keys too.
+        // With --as-siblings the whole input would change other keys too.
         let how = match (skips, ending.has_line_numbers && !ending.has_stopped) {
             (false, _) => repeat,
             (true, true) => format!(
-                "import only lines {first_line} to {last_line} without --skip-existing, or delete the key and {repeat}"
+                "import only lines {first_line} to {last_line} with --as-siblings, or delete the key and {repeat}"
             ),
             (true, false) => format!("delete the key and {repeat}"),
         };

@@ -19,6 +19,7 @@ use super::multiline::MultilineKeys;
 use super::read_only::{ReadOnly, Refusals};
 use super::shortfalls::Shortfalls;
 use super::ttls::{Counter, Ttls};
+use crate::cli::args::Existing;
 use crate::cli::args::expiry::{self, Expiry};
 use crate::cli::connection::Client;
 use crate::cli::error::CliError;
@@ -123,7 +124,7 @@ pub(super) struct ImportCounts {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ImportOptions {
     pub chosen: Consistency,
-    pub skip_existing: bool,
+    pub existing: Existing,
 }
 
 /// How one line is imported.

@@ -8,7 +8,8 @@ use crate::cli::input::TypedLine;
 use crate::cli::typed::import::{Import, MAY_EXIST, Outcome, Presence};
 
 /// How an import goes on when a key has contents that it would have to replace.
-pub(super) const CONTRADICTED: &str = "delete the key first, or leave it with --skip-existing";
+pub(super) const CONTRADICTED: &str =
+    "--replace replaces the key, and --skip-existing leaves it alone";
 
 impl Worker {
     /// Writes what the key lacks of a line. The line counts as one value. Also returns how much of
@@ -24,7 +25,8 @@ impl Worker {
             return (LineOutcome::NoValue, None);
         }
         let value = &line.value;
-        let import = Import { client: &self.client, key, value, chosen, origin, beside };
+        let is_whole = line.parts.is_none();
+        let import = Import { client: &self.client, key, value, chosen, origin, beside, is_whole };
         let report = match self.retried(key, done, |_| import.run()).await {
             Ok(report) => report,
             Err(failed) => {

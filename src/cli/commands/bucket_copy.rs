@@ -248,6 +248,8 @@ impl BucketCopy<'_> {
             salvage: false,
             source: "-".into(),
             skip_existing: false,
+            replace: false,
+            as_siblings: true,
             into: None,
             dry_run: false,
             verify: false,

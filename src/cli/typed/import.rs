@@ -18,6 +18,7 @@ use ringdove_protocol::wire::{
 
 use super::lines::parts;
 use super::{run, unfitting};
+use crate::cli::args::Existing;
 use crate::cli::args::expiry::{self, is_same_deadline};
 use crate::cli::connection::Client;
 use crate::cli::error::type_names::{actual_type, value_noun};
@@ -25,7 +26,10 @@ use crate::cli::words::count;
 
 /// The words for [`Outcome::MayExist`].
 pub(crate) const MAY_EXIST: &str = "too few replicas have answered to tell whether the key exists, so \
-    --skip-existing leaves it alone; repeat the import when more are reachable";
+    it is left alone; repeat the import when more are reachable";
+
+/// The words for a key that exists with other contents.
+pub(crate) const LEFT_ALONE: &str = "it is left alone; --replace replaces it";
 
 /// What an import did with a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,9 +38,9 @@ pub(crate) enum Outcome {
     Written,
     /// The key had all of it already.
     Unchanged,
-    /// The key existed with other contents, and was left alone on request.
+    /// The key existed with other contents, and was left alone.
     Skipped,
-    /// The key was left alone on request, because too few replicas could tell whether it exists.
+    /// The key was left alone, because too few replicas could tell whether it exists.
     MayExist,
     /// It had expired.
     Expired,
@@ -57,16 +61,16 @@ pub(crate) enum Presence {
 
 /// Decides whether the import of a key may write to it. It is shared by all attempts, because a later
 /// one finds what an earlier one has written.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct KeyOrigin {
-    skip_existing: bool,
+    keeps_existing: bool,
     is_new: AtomicBool,
 }
 
 impl KeyOrigin {
     /// `is_new` says whether an earlier line of this import has found the key missing.
-    pub(crate) fn new(skip_existing: bool, is_new: bool) -> Self {
-        KeyOrigin { skip_existing, is_new: is_new.into() }
+    pub(crate) fn new(existing: Existing, is_new: bool) -> Self {
+        KeyOrigin { keeps_existing: existing != Existing::Add, is_new: is_new.into() }
     }
 
     /// Whether this import has found the key missing, and so creates it.
@@ -76,7 +80,7 @@ impl KeyOrigin {
 
     /// Whether the key must be left alone.
     pub(crate) fn is_kept(&self) -> bool {
-        self.skip_existing && !self.is_new()
+        self.keeps_existing && !self.is_new()
     }
 
     /// Records that a read has not found the key, and returns whether it may be written. A short read
@@ -110,6 +114,8 @@ pub(crate) struct Import<'a> {
     pub origin: &'a KeyOrigin,
     /// Whether a collection is written although the key has other types.
     pub beside: bool,
+    /// Whether the value has all members of its collection, and not only those of one line.
+    pub is_whole: bool,
 }
 
 impl Import<'_> {
@@ -166,6 +172,10 @@ impl Import<'_> {
             if self.origin.is_kept() && (differs || members.len() < part.len()) {
                 return Ok(Outcome::Skipped);
             }
+            if self.origin.is_kept() && about.is_some_and(|it| self.has_more(&it)) {
+                report.presence = Presence::Whole;
+                return Ok(Outcome::Skipped);
+            }
             if differs || about.map_or(0, |it| it.members) < start as u64 {
                 let why = if differs { "has other elements" } else { "lacks the earlier elements" };
                 return Ok(Outcome::Contradicted(format!("it {why} in the cluster")));
@@ -207,7 +217,7 @@ impl Import<'_> {
         let (missing, differing) = self.compare(report).await?;
         let is_complete = missing.is_empty() && differing == 0;
         report.presence = Presence::Whole;
-        if self.origin.is_kept() && !is_complete {
+        if self.origin.is_kept() && (!is_complete || self.has_more(&about)) {
             if !missing.is_empty() {
                 report.presence = Presence::Partial;
             }
@@ -231,6 +241,12 @@ impl Import<'_> {
                 count(differing as u64, "member has", "members have")
             )),
         })
+    }
+
+    /// Whether the key is such a collection, and has more members than the value.
+    fn has_more(&self, about: &Description) -> bool {
+        let is_alike = about.data_type == self.value.data_type && !self.value.is_counter();
+        self.is_whole && is_alike && about.members > self.value.members.len() as u64
     }
 
     /// Whether the key has only other types, and ours may be written beside them.

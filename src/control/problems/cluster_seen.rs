@@ -72,12 +72,12 @@ impl ClusterSeen {
         if self.size.is_some_and(|size| size.members == 1) {
             format!(
                 "Unless it is a detached backup or a seed is wrong: stop {addr}, move its directory away, start it with {flags}, \
-                 then `ringdove import OLD-DIRECTORY --endpoint {to}`."
+                 then `ringdove import OLD-DIRECTORY --as-siblings --endpoint {to}`."
             )
         } else {
             format!(
                 "Unless a seed is wrong: stop writes to {addr}'s cluster, `ringdove export --endpoint {from} \
-                 >keys.jsonl`, `ringdove import keys.jsonl --endpoint {to}`, stop its nodes, start them empty with \
+                 >keys.jsonl`, `ringdove import keys.jsonl --as-siblings --endpoint {to}`, stop its nodes, start them empty with \
                  {flags}."
             )
         }

@@ -442,7 +442,7 @@ impl Problem {
 const WRONG_SIDE: &str = "Compare `ringdove ring` on both. Stop the wrong side, keep its data, and use `force-epoch` on the other.";
 
 /// How a cluster of one joins another cluster and keeps its data.
-const JOIN: &str = "To join: stop this node, move its data directory away, start it again, then `ringdove import OLD-DIRECTORY`.";
+const JOIN: &str = "To join: stop this node, move its data directory away, start it again, then `ringdove import OLD-DIRECTORY --as-siblings`.";
 
 fn force_epoch(left: &[String]) -> Command {
     Command::new("force-epoch").option("--left", left.join(",")).flags("--others-are-gone")

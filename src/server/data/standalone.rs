@@ -16,11 +16,3 @@ pub fn ran_alone(notes: &MetaFiles) -> io::Result<bool> {
     let founded_alone = state.contacts.is_empty() && state.ring.is_some();
     Ok(founded_alone && !state.has_others())
 }
-
-/// For each shard of the directory, the batch that its log must reach to be complete.
-#[cfg(feature = "cli")]
-pub(crate) fn synced_batches(notes: &MetaFiles) -> io::Result<Vec<ringdove_core::storage::Batch>> {
-    let missing = || io::Error::new(io::ErrorKind::NotFound, "node.note is missing");
-    let note = super::node_note::decode_node(&notes.load("node")?.ok_or_else(missing)?)?;
-    Ok((0..note.shards).map(|shard| note.synced(shard)).collect())
-}

@@ -86,10 +86,7 @@ fn what_deletes_or_hides_data_is_refused_until_it_is_confirmed() {
     assert_eq!(send("PUT /v1/policies/b", r#"{"history_ms":30000}"#), 409);
     assert_eq!(send("PUT /v1/policies/b", r#"{"history_ms":null}"#), 409);
     assert_eq!(send("DELETE /v1/policies/b", ""), 409);
-    assert_eq!(
-        send("POST /v1/apply", r#"{"changes":[{"change":"copies","copies":1}]}"#),
-        409
-    );
+    assert_eq!(send("POST /v1/apply", r#"{"changes":[{"change":"copies","copies":1}]}"#), 409);
     let whole = block_on(client.set_policy(&"b".parse().unwrap(), Default::default())).unwrap_err();
     assert!(whole.to_string().contains("would drop available, history_ms"), "{whole}");
     assert_eq!(period(), Some(60_000));

@@ -21,7 +21,7 @@ use ringdove_protocol::shell;
 use ringdove_protocol::wire::{GetReply, Source};
 
 use crate::cli::args::expiry::now_ms;
-use crate::cli::args::{Common, ImportArgs};
+use crate::cli::args::{Common, Existing, ImportArgs};
 use crate::cli::bulk::{self, LineSource};
 use crate::cli::commands::backup_errors::{
     BackupOperation, damaged, failed, has_intact_logs, print_check, unusable,
@@ -47,7 +47,7 @@ pub(super) async fn import_backup(
             return import_salvaged(common, args, output).await;
         }
         Err(why @ BackupError::NoManifest(_)) => {
-            return Err(sparing_keys(failed(&why, BackupOperation::Import), args));
+            return Err(with_flag(failed(&why, BackupOperation::Import), args));
         }
         verified => verified.map_err(|why| failed(&why, BackupOperation::Import))?,
     };
@@ -59,23 +59,27 @@ pub(super) async fn import_backup(
         None if args.salvage => return import_salvaged(common, args, output).await,
         None => {
             let failure = unusable(&checked, &args.source, BackupOperation::Import, output);
-            return Err(sparing_keys(failure, args));
+            return Err(with_flag(failure, args));
         }
     };
     notes.lines().for_each(|line| output.note(line));
     import_logs(common, args, args.source.clone(), checked.logs.len(), output).await
 }
 
-/// Completes the `import` command with which the advice of an error ends. That command must not touch
-/// the keys that this one would spare.
-fn sparing_keys(mut failure: CliError, args: &ImportArgs) -> CliError {
-    failure.next.extend(args.skip_existing.then_some(" --skip-existing"));
+/// Completes the `import` command with which the advice of an error ends. That command must treat
+/// existing keys as this one would.
+fn with_flag(mut failure: CliError, args: &ImportArgs) -> CliError {
+    failure.next.push_str(match args.existing() {
+        Existing::Report => "",
+        Existing::Skip => " --skip-existing",
+        Existing::Replace => " --replace",
+        Existing::Add => " --as-siblings",
+    });
     failure
 }
 
-/// Writes the values in the data directory of a node that was in a cluster with others. The caller
-/// holds the directory's lock.
-pub(super) async fn import_member(
+/// Writes the values in a data directory. The caller holds its lock.
+pub(super) async fn import_directory(
     common: &Common,
     args: &ImportArgs,
     output: &mut Output,
@@ -87,9 +91,6 @@ pub(super) async fn import_member(
         print_check(&checked, &args.source, output);
         return Err(damaged(&checked, &args.source, None));
     }
-    output.note(
-        "Only the keys of which this node was a replica are imported, and not its hints for other members.",
-    );
     import_logs(common, args, args.source.clone(), checked.logs.len(), output).await
 }
 

@@ -31,7 +31,7 @@ use self::keys::Found;
 use self::report::{KeyOutcome, Mode, Report};
 use self::source::Source;
 use self::target::{Cluster, Outcome, Target};
-use crate::cli::args::{Common, ImportArgs};
+use crate::cli::args::{Common, Existing, ImportArgs};
 use crate::cli::connection::{Client, connect};
 use crate::cli::error::CliError;
 use crate::cli::exit::Exit;
@@ -108,8 +108,8 @@ pub(super) async fn import_redis(
             Mode::DryRun | Mode::Verify => "not all keys were looked at; nothing was changed",
         }
         .to_owned();
-        if let Target::Copy { cluster, skip_existing } = &target {
-            let first = if *skip_existing { "delete it and " } else { "" };
+        if let Target::Copy { cluster, existing } = &target {
+            let first = if *existing == Existing::Replace { "" } else { "delete it and " };
             error.state.extend(cluster.begun().iter().map(|key| {
                 format!("\n{key} may be incomplete; to complete it, {first}repeat the import")
             }));
@@ -128,6 +128,12 @@ fn address_of(url: &str, args: &ImportArgs) -> Result<RedisAddress, CliError> {
         return Err(CliError::usage(
             "--from-line is for files, and this is a server",
             "leave it out; an import that is repeated doubles nothing",
+        ));
+    }
+    if args.as_siblings {
+        return Err(CliError::usage(
+            "--as-siblings is for files, and this is a server",
+            "use --replace, or --skip-existing",
         ));
     }
     if let Some(password) = variable(PASSWORD_VARIABLE) {
@@ -151,7 +157,7 @@ async fn target_of(common: &Common, args: &ImportArgs) -> Result<Target, CliErro
     let cluster = Cluster { client, chosen: args.level.with(args.options), begun: Arc::default() };
     Ok(match args.verify {
         true => Target::Verify(cluster),
-        false => Target::Copy { cluster, skip_existing: args.skip_existing },
+        false => Target::Copy { cluster, existing: args.existing() },
     })
 }
 

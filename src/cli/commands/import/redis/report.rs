@@ -39,6 +39,7 @@ pub(super) struct Report {
     mode: Mode,
     /// The keys that are copied, would fit, or are equal.
     ok: u64,
+    unchanged: u64,
     unfit: u64,
     different: u64,
     skipped: u64,
@@ -66,6 +67,7 @@ impl Report {
         Report {
             mode,
             ok: 0,
+            unchanged: 0,
             unfit: 0,
             different: 0,
             skipped: 0,
@@ -95,6 +97,7 @@ impl Report {
                 self.disk_bytes += bytes;
                 (&mut self.ok, None)
             }
+            Outcome::Unchanged => (&mut self.unchanged, None),
             Outcome::Skipped => (&mut self.skipped, None),
             Outcome::Gone => (&mut self.expired, None),
             Outcome::Unfit(why) => (&mut self.unfit, Some(("unfit", why))),
@@ -131,7 +134,8 @@ impl Report {
     }
 
     fn text(&self) -> String {
-        let all = self.ok + self.unfit + self.different + self.skipped + self.expired;
+        let all =
+            self.ok + self.unchanged + self.unfit + self.different + self.skipped + self.expired;
         let verb = match self.mode {
             Mode::Copy => "copied",
             Mode::DryRun => "would be copied",
@@ -139,6 +143,7 @@ impl Report {
         };
         let mut text = format!("{}: {} {verb}", count(all, "key", "keys"), grouped(self.ok));
         for (number, what, is_always_shown) in [
+            (self.unchanged, "unchanged", false),
             (self.different, "different", self.mode == Mode::Verify),
             (self.unfit, "unfit", true),
             (self.skipped, "skipped", false),

@@ -17,10 +17,11 @@ use ringdove_protocol::wire::{
 use ringdove_resp::stored_bytes;
 
 use super::keys::{Header, Kind, Page, SourceKey};
+use crate::cli::args::Existing;
 use crate::cli::args::expiry::{self, is_same_deadline};
 use crate::cli::connection::Client;
 use crate::cli::requests::retries::{retried, retryable_if_idempotent};
-use crate::cli::typed::import::MAY_EXIST;
+use crate::cli::typed::import::{LEFT_ALONE, MAY_EXIST};
 use crate::cli::typed::lines::parts;
 use crate::cli::typed::{run, unfitting};
 use crate::cli::words::time;
@@ -35,6 +36,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) enum Outcome {
     /// It is copied, is equal, or would fit. One copy takes about this many bytes on the disk.
     Done(u64),
+    /// The cluster had an equal key already.
+    Unchanged,
     /// The cluster has the key, and keeps it on request.
     Skipped,
     /// It has expired or was deleted meanwhile.
@@ -70,7 +73,7 @@ impl From<RequestError> for Stop {
 #[derive(Clone)]
 pub(super) enum Target {
     Measure,
-    Copy { cluster: Cluster, skip_existing: bool },
+    Copy { cluster: Cluster, existing: Existing },
     Verify(Cluster),
 }
 
@@ -123,8 +126,8 @@ impl Target {
         let mut pages = Pages { source, has_begun: false, members: 0, bytes: 0 };
         let ended = match self {
             Target::Measure => measure(&mut pages).await,
-            Target::Copy { cluster, skip_existing } => {
-                cluster.copy(&header, &mut pages, *skip_existing).await
+            Target::Copy { cluster, existing } => {
+                cluster.copy(&header, &mut pages, *existing).await
             }
             Target::Verify(cluster) => cluster.verify(&header, &mut pages).await,
         };
@@ -207,16 +210,27 @@ impl Cluster {
         }
     }
 
-    /// Replaces what the cluster has under the key's name.
+    /// Writes the key, unless the cluster must keep what it has under the key's name.
     async fn copy(
         &self,
         header: &Header,
         pages: &mut Pages,
-        skip_existing: bool,
+        existing: Existing,
     ) -> Result<(), Stop> {
-        if skip_existing {
+        if existing != Existing::Replace {
             match self.describe(header).await? {
-                (Some(about), _) => return Err(Stop::Key(kept(&pages.source, &about))),
+                (Some(about), _) if existing == Existing::Skip => {
+                    return Err(Stop::Key(kept(&pages.source, &about)));
+                }
+                (Some(_), _) => {
+                    return match self.verify(header, pages).await {
+                        Ok(()) => Err(Stop::Key(Outcome::Unchanged)),
+                        Err(Stop::Key(Outcome::Differs(how))) => {
+                            differs(format!("{how}; {LEFT_ALONE}"))
+                        }
+                        Err(other) => Err(other),
+                    };
+                }
                 (None, true) => return Err(Stop::Key(Outcome::Unfit(MAY_EXIST.to_owned()))),
                 (None, false) => {}
             }
