@@ -213,7 +213,7 @@ impl Session {
     #[cold]
     fn follow_database(&mut self) {
         let settings = &mut self.settings;
-        let follows = !settings.is_bucket_named && settings.ring.is_some();
+        let follows = settings.ring.is_some();
         let bucket = settings.redis().bucket_of(settings.database);
         self.next_bucket = bucket.filter(|it| follows && *it != settings.bucket);
         let Some(bucket) = self.next_bucket.take_if(|_| self.commands.is_empty()) else { return };

@@ -139,8 +139,6 @@ pub struct Settings {
     pub bucket: String,
     /// The number that `SELECT` has chosen the bucket by, or else 0.
     pub database: i64,
-    /// Whether `RD.BUCKET` has chosen the bucket, so that it does not follow the database.
-    pub is_bucket_named: bool,
     /// Whether the commands are those of a script, which run where they are translated.
     pub is_in_script: bool,
     /// The commands since `MULTI`.
@@ -151,8 +149,6 @@ pub struct Settings {
     pub is_closing: bool,
     /// Whether one of the commands in flight deletes keys page by page, until its client has gone.
     pub deletes_in_pages: bool,
-    /// Whether reads are serial operations.
-    pub reads_serially: bool,
     /// How many replicas must answer a read. With `None` the bucket's policy applies.
     pub read: Option<Level>,
     /// The level of writes, and the options of all requests.
@@ -208,13 +204,11 @@ impl Settings {
             name: String::new(),
             bucket: DEFAULT_BUCKET.to_owned(),
             database: 0,
-            is_bucket_named: false,
             is_in_script: false,
             transaction: None,
             watch: None,
             is_closing: false,
             deletes_in_pages: false,
-            reads_serially: false,
             read: None,
             write: Consistency::default(),
             now_ms: 0,
@@ -504,7 +498,7 @@ pub fn use_serial_bucket(settings: &Settings) -> String {
     // The replica that runs a script knows only its bucket.
     let database = match settings.is_in_script {
         true => database_of(&settings.bucket),
-        false => (!settings.is_bucket_named).then_some(settings.database),
+        false => Some(settings.database),
     };
     let way = match database {
         Some(number) => {

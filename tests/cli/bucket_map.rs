@@ -14,7 +14,9 @@ fn redis(peer: &Peer, commands: &[&str]) -> Vec<String> {
 }
 
 fn bucket_of_database(peer: &Peer) -> String {
-    redis(peer, &["RD.BUCKET"]).remove(1)
+    let listed = peer.typed("bucket list").with(0).out;
+    let mapped = listed.lines().find_map(|line| line.split_once("database 0 is the bucket "));
+    mapped.map_or("default", |(_, bucket)| bucket).to_owned()
 }
 
 #[test]

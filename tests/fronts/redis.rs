@@ -8,9 +8,9 @@ use crate::tools::cluster::Cluster;
 fn check(cluster: &Cluster, node: usize, session: &[(&str, &str)]) {
     let commands = String::from_iter(session.iter().map(|(command, _)| format!("{command}\r\n")));
     let replies = String::from_iter(session.iter().map(|(_, reply)| format!("{reply} ")));
-    let text = format!("RD.BUCKET {}\r\n{commands}QUIT\r\n", cluster.bucket);
+    let text = format!("{}\r\n{commands}QUIT\r\n", cluster.select());
     let answered = exchange(cluster.addrs[node], &text).replace("\r\n", " ");
-    assert_eq!(answered, format!("${} {} {replies}+OK ", cluster.bucket.len(), cluster.bucket));
+    assert_eq!(answered, format!("+OK {replies}+OK "));
 }
 
 #[test]

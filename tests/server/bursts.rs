@@ -104,8 +104,8 @@ fn take_values_without_reading(bucket: &str, store: &str, take: &[&str]) {
     };
     let mut clients = Vec::from_iter((0..COUNT).map(|client| {
         let mut redis = Redis::to(cluster.addrs[0]);
-        redis.send_raw(&encoded(&words(&format!("RD.BUCKET {bucket}"), client)));
-        assert_eq!(redis.reply(), Reply::bulk(bucket));
+        redis.send_raw(&encoded(&words(&crate::tools::cluster::select(bucket), client)));
+        assert_eq!(redis.reply(), Reply::Simple("OK".into()));
         for number in [client, client + COUNT] {
             redis.send_raw(&encoded(&[words(store, number), vec![value(number, BYTES)]].concat()));
             let reply = redis.reply();
@@ -146,7 +146,7 @@ fn writes_with_large_replies_wait_while_earlier_replies_are_unread() {
 #[test]
 #[ignore = "of the largest sizes"]
 fn pops_of_large_elements_wait_while_earlier_replies_are_unread() {
-    take_values_without_reading("serial:jobs", "RPUSH #", &["LPOP #"]);
+    take_values_without_reading("serial:db256", "RPUSH #", &["LPOP #"]);
     take_values_without_reading("tagged:jobs", "RPUSH #", &["MULTI", "LPOP #", "INCR n#", "EXEC"]);
 }
 
@@ -156,8 +156,8 @@ fn a_pop_that_waits_for_room_takes_nothing_once_its_client_has_gone() {
     let cluster = start_with_memory(&[1], 256 * MIB, None);
     let in_queue = || {
         let mut redis = Redis::to(cluster.addrs[0]);
-        redis.send_raw(&encoded(&["RD.BUCKET", "serial:jobs"].map(Vec::from)));
-        assert_eq!(redis.reply(), Reply::bulk("serial:jobs"));
+        redis.send_raw(&encoded(&["SELECT", "256"].map(Vec::from)));
+        assert_eq!(redis.reply(), Reply::Simple("OK".into()));
         redis
     };
     let mut producer = in_queue();

@@ -124,7 +124,7 @@ impl Front for Native {
         over: Over,
         level: Level,
     ) -> Result<u16, String> {
-        let key = Key::new("stories", key.as_bytes()).unwrap();
+        let key = Key::new("db1", key.as_bytes()).unwrap();
         let put = match value {
             Some(value) => self.0.put(&key, value.to_owned()),
             None => self.0.delete(&key),
@@ -145,7 +145,7 @@ impl Front for Native {
 
     fn get(&mut self, key: &str) -> Vec<String> {
         let got =
-            rt::block_on(self.0.get(&Key::new("stories", key.as_bytes()).unwrap()).send()).unwrap();
+            rt::block_on(self.0.get(&Key::new("db1", key.as_bytes()).unwrap()).send()).unwrap();
         self.1 = BASE64URL_NOPAD.encode(&got.context);
         super::values(&got)
     }
@@ -173,7 +173,7 @@ impl Front for ByHttp {
     ) -> Result<u16, String> {
         let method = if value.is_some() { "PUT" } else { "DELETE" };
         let blind = if matches!(over, Over::Nothing) { "&blind" } else { "" };
-        let line = format!("{method} /v1/kv/stories/{key}?w={level}{blind}");
+        let line = format!("{method} /v1/kv/db1/{key}?w={level}{blind}");
         let context = self.1.clone();
         let headers = [("ringdove-context", context.as_str())];
         let headers = if matches!(over, Over::Read) { &headers[..] } else { &[] };
@@ -187,7 +187,7 @@ impl Front for ByHttp {
 
     fn get(&mut self, key: &str) -> Vec<String> {
         let answer =
-            self.ask(&format!("GET /v1/kv/stories/{key}"), &[("accept", "application/json")], "");
+            self.ask(&format!("GET /v1/kv/db1/{key}"), &[("accept", "application/json")], "");
         self.1 = answer.header("ringdove-context").unwrap_or_default().to_owned();
         let is_json = answer.header("content-type").is_some_and(|kind| kind.contains("json"));
         match answer.status {
@@ -263,7 +263,7 @@ fn fronts(addr: SocketAddr) -> [(&'static str, Box<dyn Front>); 3] {
     let endpoint = [addr.to_string()];
     let native = Client::open(&endpoint, client_options(), None);
     let mut redis = Redis::to(addr);
-    assert_eq!(redis.ask("RD.BUCKET stories").text(), "stories");
+    assert_eq!(redis.ask("SELECT 1").text(), "OK");
     [
         ("native", Box::new(Native(rt::block_on(native).unwrap(), String::new()))),
         ("http", Box::new(ByHttp(Http::to(addr), String::new()))),

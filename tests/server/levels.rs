@@ -11,6 +11,7 @@ use ringdove_client::{RequestError, UnmetLevel};
 use super::Cluster;
 use super::http::Http;
 use super::redis::Redis;
+use crate::tools::cluster::select;
 use crate::tools::ringdove_command;
 
 /// The levels that a client names.
@@ -19,6 +20,13 @@ struct Named {
     read: Option<Level>,
     write: Option<Level>,
 }
+
+// Buckets that Redis clients can select, by their policies.
+const SAFE_WRITES: &str = "db1";
+const SAFE_READS: &str = "db2";
+const CHEAP: &str = "db3";
+const AVAILABLE: &str = "db4";
+const PLAIN: &str = "db5";
 
 const NEITHER: Named = Named { read: None, write: None };
 
@@ -81,8 +89,12 @@ fn attempts(cluster: &Cluster, bucket: &str, named: Named) -> Vec<(String, Optio
     }
 
     let mut redis = Redis::to(at);
-    redis.ask(&format!("RD.BUCKET {bucket}"));
-    redis.ask(&format!("RD.LEVEL{}", named.spelled(" READ ", " WRITE ").concat()));
+    redis.ask(&select(bucket));
+    let chosen = redis.ask(&format!("RD.LEVEL{}", named.spelled(" READ ", " WRITE ").concat()));
+    if [named.read, named.write].contains(&Some(Level::Quorum)) {
+        assert!(chosen.text().contains("can only weaken"), "{chosen:?}");
+        return all;
+    }
     let commands: [&[&str]; 5] = [
         &["INCR n"],
         &["HSET h f v"],
@@ -117,10 +129,10 @@ fn assert_refused(cluster: &Cluster, bucket: &str, named: Named, problem: &str, 
 /// Three nodes with these policies, of which the first reaches `reachable`, including itself.
 fn split_cluster(reachable: usize) -> Cluster {
     let cluster = Cluster::start(&[1, 1, 1]);
-    cluster.set_policy("safe-writes", |it| (it.write_level, it.strict) = (Level::All, true));
-    cluster.set_policy("safe-reads", |it| it.read_level = Level::All);
-    cluster.set_policy("cheap", |it| (it.read_level, it.write_level) = (Level::One, Level::One));
-    cluster.set_policy("available", |it| it.available = true);
+    cluster.set_policy(SAFE_WRITES, |it| (it.write_level, it.strict) = (Level::All, true));
+    cluster.set_policy(SAFE_READS, |it| it.read_level = Level::All);
+    cluster.set_policy(CHEAP, |it| (it.read_level, it.write_level) = (Level::One, Level::One));
+    cluster.set_policy(AVAILABLE, |it| it.available = true);
     cluster.links.split(&[&cluster.addrs[..reachable], &cluster.addrs[reachable..]]);
     (0..reachable).for_each(|node| cluster.wait_for_up(node, reachable as u32));
     cluster
@@ -130,16 +142,16 @@ fn split_cluster(reachable: usize) -> Cluster {
 fn a_named_level_does_not_weaken_the_other_level_of_a_policy() {
     let cluster = split_cluster(2);
     let (problem, advice) = ("write level all needs 3 replicas", "use a lower write level");
-    assert_refused(&cluster, "safe-writes", read_at(Level::Quorum), problem, advice);
-    assert_refused(&cluster, "safe-writes", read_at(Level::One), problem, advice);
-    assert_served(&cluster, "safe-writes", write_at(Level::Quorum));
+    assert_refused(&cluster, SAFE_WRITES, read_at(Level::Quorum), problem, advice);
+    assert_refused(&cluster, SAFE_WRITES, read_at(Level::One), problem, advice);
+    assert_served(&cluster, SAFE_WRITES, write_at(Level::Quorum));
 
     let (problem, advice) = ("read level all needs 3 replicas", "use a lower read level");
-    assert_refused(&cluster, "safe-reads", write_at(Level::One), problem, advice);
-    assert_served(&cluster, "safe-reads", read_at(Level::Quorum));
+    assert_refused(&cluster, SAFE_READS, write_at(Level::One), problem, advice);
+    assert_served(&cluster, SAFE_READS, read_at(Level::Quorum));
 
     let mut redis = Redis::to(cluster.addrs[0]);
-    redis.pipeline(&["RD.BUCKET safe-reads", "RD.LEVEL WRITE one"]);
+    redis.pipeline(&[&select(SAFE_READS), "RD.LEVEL WRITE one"]);
     for line in ["GET v", "HGET h f", "SMEMBERS s"] {
         assert!(redis.ask(line).text().contains(problem), "{line}");
     }
@@ -148,21 +160,21 @@ fn a_named_level_does_not_weaken_the_other_level_of_a_policy() {
 #[test]
 fn a_node_that_is_cut_off_serves_what_the_policy_or_the_advice_allows() {
     let cluster = split_cluster(1);
-    assert_served(&cluster, "cheap", read_at(Level::One));
-    assert_served(&cluster, "cheap", write_at(Level::One));
-    assert_served(&cluster, "available", read_at(Level::One));
-    assert_served(&cluster, "available", write_at(Level::One));
+    assert_served(&cluster, CHEAP, read_at(Level::One));
+    assert_served(&cluster, CHEAP, write_at(Level::One));
+    assert_served(&cluster, AVAILABLE, read_at(Level::One));
+    assert_served(&cluster, AVAILABLE, write_at(Level::One));
 
     let problem = "read level quorum needs 2 replicas";
     let both = "use a lower read level and a lower write level";
-    assert_refused(&cluster, "available", write_at(Level::Quorum), "level quorum needs", " level");
-    assert_refused(&cluster, "plain", NEITHER, problem, both);
-    assert_refused(&cluster, "plain", write_at(Level::One), problem, "use a lower read level");
-    assert_served(&cluster, "plain", Named { read: Some(Level::One), write: Some(Level::One) });
+    assert_refused(&cluster, AVAILABLE, write_at(Level::Quorum), "level quorum needs", " level");
+    assert_refused(&cluster, PLAIN, NEITHER, problem, both);
+    assert_refused(&cluster, PLAIN, write_at(Level::One), problem, "use a lower read level");
+    assert_served(&cluster, PLAIN, Named { read: Some(Level::One), write: Some(Level::One) });
 
     // An overwrite of a hash reads first, but its client has only a write level.
     let client = cluster.client(0).with_error_type::<RequestError>();
-    let hash = Key::new("plain", b"h").unwrap();
+    let hash = Key::new(PLAIN, b"h").unwrap();
     let Err(RequestError::Refused(reason)) = block_on(client.put(&hash, "v").send()) else {
         panic!("the overwrite is not refused");
     };

@@ -77,10 +77,9 @@ fn a_policy_gives_its_levels_to_requests_that_name_none() {
     assert_eq!(renewed.header("ringdove-needed"), Some("3"), "{renewed:?}");
 
     let mut redis = Redis::to(cluster.addrs[2]);
-    redis.ask("RD.BUCKET carts");
-    assert_eq!(redis.ask("RD.SET r v").field("owners"), &Reply::Number(3));
+    assert_eq!(redis.ask("RD.SET r v BUCKET carts").field("owners"), &Reply::Number(3));
     assert_eq!(redis.ask("RD.LEVEL WRITE one").field("write").text(), "one");
-    assert_eq!(redis.ask("RD.LEVEL WRITE default").field("write").text(), "all");
+    assert_eq!(redis.ask("RD.LEVEL WRITE default").field("write").text(), "quorum");
 
     cluster.nodes[0].take().unwrap().kill();
     cluster.start_node(0);
@@ -178,7 +177,6 @@ fn a_refusal_says_how_to_go_on_and_each_front_takes_that_advice() {
     assert_eq!(cluster.http(0, "GET /health/ready", "").status, 200);
 
     let mut redis = Redis::to(cluster.addrs[0]);
-    redis.ask("RD.BUCKET carts");
     for line in ["SET r v", "GET r", "MGET r s", "EXPIRE r 9"] {
         let error = redis.ask(line).text();
         assert!(error.starts_with("NOREPLICAS"), "{error}");
@@ -191,7 +189,11 @@ fn a_refusal_says_how_to_go_on_and_each_front_takes_that_advice() {
     let released = ["read", "quorum", "write", "quorum", "strict", "no"].map(Reply::bulk);
     assert_eq!(redis.ask("RD.LEVEL"), Reply::Array(released.into()));
     assert!(redis.ask("RD.LEVEL AVAILABLE never").text().contains("neither true nor false"));
-    assert_eq!(redis.ask("RD.LEVEL STRICT False").field("strict").text(), "no");
+    // A reconnect would silently undo each of these.
+    for stronger in ["WRITE all", "WRITE quorum", "READ 2", "READ serial", "STRICT yes"] {
+        assert!(redis.ask(&format!("RD.LEVEL {stronger}")).text().contains("can only weaken"));
+    }
+    assert!(redis.ask("RD.BUCKET carts").text().contains("a reconnect would undo it"));
     assert_eq!(redis.ask("RD.LEVEL AVAILABLE yes").field("available").text(), "yes");
     assert_eq!([redis.ask("SET r w").text(), redis.ask("GET r").text()], ["OK", "w"]);
 

@@ -123,7 +123,7 @@ impl Cluster {
     pub fn redis(&self, addr: SocketAddr) -> Redis {
         let mut redis = Redis::to(addr);
         if self.bucket != ringdove::key::DEFAULT_BUCKET {
-            assert_eq!(redis.ask(&format!("RD.BUCKET {}", self.bucket)).text(), self.bucket);
+            assert_eq!(redis.ask(&self.select()).text(), "OK");
         }
         redis
     }

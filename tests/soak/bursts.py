@@ -96,7 +96,7 @@ def large_replies_of_writes(client: int) -> list[list[Command]]:
 
 def large_elements(client: int) -> list[list[Command]]:
     key = b"list:%d" % client
-    return [[[b"RD.BUCKET", b"serial:jobs"]], [[b"RPUSH", key, LARGEST[: 7 * MIB // 2]]] * 3, [[b"LPOP", key]] * 3]
+    return [[[b"SELECT", b"256"]], [[b"RPUSH", key, LARGEST[: 7 * MIB // 2]]] * 3, [[b"LPOP", key]] * 3]
 
 
 BURSTS = {

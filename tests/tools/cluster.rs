@@ -50,6 +50,11 @@ pub fn start_node(config: NodeConfig) -> Node {
     })
 }
 
+/// The Redis command that selects a bucket, which must be a database's own.
+pub fn select(bucket: &str) -> String {
+    format!("SELECT {}", ringdove_protocol::ring::database_of(bucket).expect("a database"))
+}
+
 /// Nodes that found a cluster together.
 pub struct Cluster {
     /// The bucket of the test. It is the default one, unless the cluster is shared.
@@ -116,6 +121,11 @@ impl Cluster {
         let (addrs, shards, nodes, secrets) = Default::default();
         let (bucket, links, common) = (DEFAULT_BUCKET.to_owned(), Links::new(), node_config(""));
         Cluster { bucket, directory, addrs, shards, links, nodes, secrets, common }
+    }
+
+    /// The Redis command that selects the test's bucket.
+    pub fn select(&self) -> String {
+        select(&self.bucket)
     }
 
     /// A key in the test's bucket.

@@ -1,6 +1,6 @@
 //! The clusters that tests share if they inject no fault, change no setting and count nothing.
 //!
-//! Each such test has a bucket of its own. It saves the seconds in which nodes found a cluster.
+//! Each such test has a bucket of its own, which is that of a Redis database. It saves the seconds in which nodes found a cluster.
 
 use std::path::Path;
 use std::sync::OnceLock;
@@ -23,9 +23,9 @@ impl Cluster {
 
     /// A handle that reaches the nodes, but can neither stop them nor cut their links.
     fn with_own_bucket(&self) -> Self {
-        static BUCKETS: AtomicU32 = AtomicU32::new(0);
+        static BUCKETS: AtomicU32 = AtomicU32::new(1);
         Cluster {
-            bucket: format!("test-{}", BUCKETS.fetch_add(1, Ordering::Relaxed)),
+            bucket: format!("db{}", BUCKETS.fetch_add(1, Ordering::Relaxed)),
             addrs: self.addrs.clone(),
             shards: self.shards.clone(),
             ..Cluster::without_nodes(tempfile::tempdir().unwrap())

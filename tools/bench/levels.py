@@ -3,7 +3,7 @@
 
     tools/bench/levels.py BINARY [--nodes 3] [--rounds 12]
 
-Each level is chosen once by a bucket's policy, and once by RD.LEVEL. 64 connections to one node send pipelines of 16 commands, for random
+Each level is chosen by a bucket's policy. 64 connections to one node send pipelines of 16 commands, for random
 keys with values of 100 bytes. Nodes have one shard and `--sync os`.
 """
 
@@ -25,14 +25,14 @@ PIPELINE = 16
 KEYS = 20 * CONNECTIONS * PIPELINE
 VALUE = "v" * 100
 COMMANDS = {"SET": f"SET s# {VALUE}", "GET": "GET s#", "HSET": f"HSET h# f {VALUE}", "HGET": "HGET h# f"}
-# The flags of `bucket set`, and the arguments of RD.LEVEL.
+# The flags of `bucket set`.
 LEVELS = {
-    "quorum": ("", "READ quorum WRITE quorum"),
-    "one": ("--read-level one --write-level one", "READ one WRITE one"),
-    "all": ("--read-level all --write-level all", "READ all WRITE all"),
-    "strict": ("--strict", "STRICT yes"),
-    "available": ("--available", "AVAILABLE yes"),
-    "local": ("--local", "LOCAL yes"),
+    "quorum": "",
+    "one": "--read-level one --write-level one",
+    "all": "--read-level all --write-level all",
+    "strict": "--strict",
+    "available": "--available",
+    "local": "--local",
 }
 
 
@@ -76,11 +76,10 @@ def measure(nodes: list[Node], choice: str, pipelines: list[bytes], reads: bool)
 
 def compare(nodes: list[Node], rounds: int) -> None:
     choices = {}
-    for level, (flags, arguments) in LEVELS.items():
+    for database, (level, flags) in enumerate(LEVELS.items(), 1):
         if flags:
-            nodes[0].run("bucket", "set", level, *flags.split())
-        choices[f"{level} by policy"] = f"RD.BUCKET {level}"
-        choices[f"{level} by RD.LEVEL"] = f"RD.BUCKET named.{level}\r\nRD.LEVEL {arguments}"
+            nodes[0].run("bucket", "set", f"db{database}", *flags.split())
+        choices[level] = f"SELECT {database}"
     pipelines = {name: pipelines_of(form) for name, form in COMMANDS.items()}
     times: dict[tuple[str, str], list[float]] = defaultdict(list)
     # The first round creates the keys, and does not count.
@@ -91,7 +90,7 @@ def compare(nodes: list[Node], rounds: int) -> None:
     means = {cell: statistics.mean(values[1:]) for cell, values in times.items()}
     print(f"{'µs, and ratio':22}", *(f"{name:>12}" for name in COMMANDS))
     for row in choices:
-        print(f"{row:22}", *(f"{means[row, name]:7.1f} {means[row, name] / means['quorum by policy', name]:.2f}" for name in COMMANDS))
+        print(f"{row:22}", *(f"{means[row, name]:7.1f} {means[row, name] / means['quorum', name]:.2f}" for name in COMMANDS))
 
 
 def main() -> None:

@@ -103,7 +103,7 @@ LOADS = {
     "multi": Load(lambda key: resp("MULTI", f"INCR c{key:05}", "EXEC"), NUMBERS),
     "script": Load(lambda key: resp(f"EVAL {SCRIPT} 1 c{key:05}"), NUMBERS),
     "hot-script": Load(lambda _: resp(f"EVAL {SCRIPT} 1 hot"), NUMBERS),
-    "serial": Load(lambda key: resp(f"INCR c{key:05}"), NUMBERS, resp("RD.BUCKET serial:flood")),
+    "serial": Load(lambda key: resp(f"INCR c{key:05}"), NUMBERS, resp("SELECT 256")),
     "http": Load(lambda key: b'{"op":"put","key":"k%05d","value":"v"}\n' % key, count_lines(b'"outcome":"ok"'), BATCH_HEAD),
     "native": Load(native_put, count_frames, frame(HELLO, 0, HELLO_BODY), b""),
 }

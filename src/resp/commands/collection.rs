@@ -196,7 +196,7 @@ pub fn pop(settings: &Settings, arguments: &Arguments) -> PlanResult {
     if settings.asks_fewer_than_a_majority() {
         return Err(Reply::error(
             "a pop needs a majority of the key's replicas, and the level of this connection is lower; \
-             send RD.LEVEL READ quorum WRITE quorum, or read a member and then remove it",
+             send RD.LEVEL READ default WRITE default if that has lowered it, or read a member and then remove it",
         ));
     }
     let command = Command::Pop {

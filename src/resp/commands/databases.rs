@@ -19,12 +19,7 @@ use crate::step::{Settings, Step, StepResult, and_then, number, refusal, syntax,
 pub fn select(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let index = number(&arguments[1])?;
     match settings.redis().bucket_of(index) {
-        // Client libraries send this by themselves, so it does not undo `RD.BUCKET`.
-        Some(_) if index == 0 && settings.database == 0 => {}
-        Some(bucket) => {
-            settings.bucket = bucket;
-            settings.is_bucket_named = false;
-        }
+        Some(bucket) => settings.bucket = bucket,
         None if i32::try_from(index).is_err() => {
             let range = format!("{} and {}", i32::MIN, i32::MAX);
             return Err(Reply::error(format!("value is out of range, value must between {range}")));

@@ -471,7 +471,6 @@ pub static COMMANDS: &[Command] = &[
     Command::new("RD.LEASE", -3, SECOND, Kind::Writes, rd::leases::lease),
     Command::new("RD.SIBLINGS", -1, NONE, Kind::Reads, rd::siblings),
     Command::new("RD.LEVEL", -1, NONE, Kind::Connection, rd::levels),
-    Command::new("RD.BUCKET", -1, NONE, Kind::Connection, rd::bucket),
     Command::new("PING", -1, NONE, Kind::Other, connection::ping),
     Command::new("ECHO", 2, NONE, Kind::Other, connection::echo),
     Command::new("HELLO", -1, NONE, Kind::Connection, connection::hello),
@@ -616,10 +615,6 @@ pub fn begin(settings: &mut Settings, arguments: &Arguments) -> StepResult {
         }
         (Some(begin), _) if command.serial_only != SerialOnly::Nothing => {
             begin(settings, arguments)
-        }
-        // Only a plan can be serial, and only a batch can run one that has several keys.
-        (Some(_), Some(_)) if settings.reads_serially && command.kind == Kind::Reads => {
-            begin_all(settings, vec![arguments.clone()])
         }
         // Only a plan can come with the version of a watched key.
         (Some(_), Some(_)) if reads_watched_key(settings, arguments) => {

@@ -26,7 +26,7 @@ const SERVER: &str = "ACL BGREWRITEAOF BGSAVE DEBUG FAILOVER LASTSAVE LATENCY LO
     PFSELFTEST PSYNC REPLCONF REPLICAOF SAVE SHUTDOWN SLAVEOF SYNC";
 
 /// The reason why each group of commands is refused, and the alternative.
-const REASONS: [(&str, &str); 16] = [
+const REASONS: [(&str, &str); 17] = [
     (
         MOVES,
         "read the keys, and combine or write them in the client, or in a script in a serial bucket",
@@ -34,6 +34,10 @@ const REASONS: [(&str, &str); 16] = [
     (
         "MOVE SWAPDB",
         "each database is a bucket of its own; copy the keys in the client, or see `ringdove bucket map --help`",
+    ),
+    (
+        "RD.BUCKET",
+        "a reconnect would undo it; add BUCKET to each RD. command, or see `ringdove bucket map --help`",
     ),
     ("HGETDEL", "use HGET and HDEL after WATCH, or in a script"),
     ("SETRANGE", "a value is replaced whole; use GET and SET after WATCH, or in a script"),

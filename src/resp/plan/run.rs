@@ -91,10 +91,7 @@ impl CallSequence {
         let sent = 1 + others.count();
         let calls = self.pending.iter().take(sent);
         let is_watched = settings.is_watched(&first.key);
-        let is_serial = is_watched
-            || calls
-                .clone()
-                .any(|call| call.is_serial || settings.reads_serially && !call.command.writes());
+        let is_serial = is_watched || calls.clone().any(|call| call.is_serial);
         let (commands, roles) = if is_watched {
             let layout = Layout::of(&first.key, calls, settings);
             (layout.commands, layout.roles)

@@ -56,7 +56,6 @@ impl Session {
             && settings.watch.is_none()
             && settings.login.is_in()
             && settings.channels.subscriptions.is_empty()
-            && !settings.reads_serially
             && !settings.is_serial()
             && settings.policy().allows_batches()
     }

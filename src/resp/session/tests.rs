@@ -156,7 +156,7 @@ const FORMS: [&str; 13] = [
     "MSET k v l v k w",
     "MGET k l k",
     "EXISTS k l",
-    "RD.BUCKET k",
+    "SELECT 1",
     "PING",
     "GET",
 ];

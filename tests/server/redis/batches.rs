@@ -79,8 +79,7 @@ fn every_level_is_batched_whoever_chooses_it() {
     cluster.set_policy("db3", |it| it.strict = true);
     cluster.set_policy("db4", |it| it.available = true);
     cluster.set_policy("db5", |it| it.local = true);
-    let named =
-        ["READ one WRITE one", "READ all WRITE all", "STRICT yes", "AVAILABLE yes", "LOCAL yes"];
+    let named = ["READ one WRITE one", "AVAILABLE yes", "LOCAL yes"];
     let choices = named.map(|it| format!("RD.LEVEL {it}")).into_iter();
     for choice in choices.chain((1..=5).map(|database| format!("SELECT {database}"))) {
         let mut redis = Redis::to(cluster.addrs[0]);
@@ -105,15 +104,13 @@ fn a_batched_command_is_refused_exactly_where_its_request_is() {
     (0..2).for_each(|node| cluster.wait_for_up(node, 2));
     let commands = ["SET s v", "GET s", "TTL s", "EXPIRE s 99", "HSET h f v", "HGET h f", "DEL s"];
     // Each choice, and the commands that can still be served with it.
-    let choices: [(_, &[_]); 8] = [
-        ("STRICT no", &[]),
+    let choices: [(_, &[_]); 6] = [
+        ("AVAILABLE no", &[]),
         ("READ one", &["GET s", "TTL s", "HGET h f"]),
         ("WRITE one", &["SET s v"]),
         ("READ one WRITE one", &commands),
-        ("WRITE 4", &[]),
-        ("READ 2 WRITE 4", &["GET s", "TTL s", "HGET h f"]),
         ("AVAILABLE yes", &commands),
-        ("WRITE 2 LOCAL yes STRICT yes", &[]),
+        ("LOCAL yes", &[]),
     ];
     for (choice, served) in choices {
         for command in commands {

@@ -14,7 +14,6 @@ fn each_command_uses_the_bucket_that_it_names_and_leaves_the_connection_alone() 
     assert_eq!(redis.ask("RD.SIBLINGS BUCKET notes").field("k"), &Reply::Number(2));
     let fence = redis.ask("RD.LEASE ACQUIRE lock 600000 ann BUCKET notes");
     assert_eq!(redis.ask("RD.LEASE INSPECT lock BUCKET notes").field("fence"), &fence);
-    assert_eq!(redis.ask("RD.BUCKET").text(), "default");
     assert_eq!(redis.ask("EXISTS k lock"), Reply::Number(0));
 
     let Reply::Number(fence) = fence else { panic!("{fence:?}") };

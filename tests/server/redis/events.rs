@@ -86,8 +86,7 @@ fn a_policy_reports_its_buckets_under_their_databases_or_names() {
         "SET a 2",
         "SET a 3",
         "DEL a",
-        "RD.BUCKET cart-eu",
-        "SET b 1",
+        "RD.SET b 1 BUCKET cart-eu",
     ]);
     let set = "__keyevent@3__:set a";
     assert_eq!(

@@ -5,7 +5,7 @@ use crate::Cluster;
 
 /// Commands that wait, or that change how the connection behaves.
 const SKIPPED: &str = "quit reset hello multi subscribe psubscribe unsubscribe punsubscribe \
-                       rd.watch rd.level rd.bucket select";
+                       rd.watch rd.level select";
 const NUMBERS: [&str; 4] =
     ["0", "9223372036854775807", "-9223372036854775808", "18446744073709551615"];
 const FORMS: [&str; 7] =

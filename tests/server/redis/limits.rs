@@ -49,7 +49,7 @@ fn names_may_reach_their_limits() {
         ("SET # v", 4_096),
         ("HSET h # v", 4_096),
         ("ZADD z 1 #", 4_096),
-        ("RD.BUCKET #", 64),
+        ("RD.GET k BUCKET #", 64),
         ("CLIENT SETNAME #", 128),
         ("SUBSCRIBE #", 1_024),
         ("PSUBSCRIBE #", 256),

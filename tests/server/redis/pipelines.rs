@@ -107,7 +107,11 @@ fn pipelines_on_both_sides_of_a_split_keep_their_order_and_tell_the_truth() {
     cluster.links.heal();
     cluster.wait_until_whole();
     // This node may not have the value of `a` yet, and then its overwrite takes two rounds.
-    let lines = ["RD.LEVEL READ all WRITE all", "SET a 4", "DEL a", "MGET a b c"];
+    cluster.set_policy("default", |it| {
+        (it.read_level, it.write_level) =
+            (ringdove::client::Level::All, ringdove::client::Level::All)
+    });
+    let lines = ["RD.LEVEL READ default WRITE default", "SET a 4", "DEL a", "MGET a b c"];
     let replies = pipelined(&mut alone, &lines);
     assert_eq!(replies[3], Reply::Array(vec![Reply::Null; 3]));
 }

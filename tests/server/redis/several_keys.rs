@@ -155,7 +155,8 @@ fn a_rename_that_is_cut_off_deletes_the_source_only_after_the_copy() {
         let reply = renamer.interrupt(&["RENAME a b"], at, || cluster.cut_off_first());
         assert!(reply.starts_with(code), "{reply}");
         cluster.links.heal();
-        run(&mut redis, "RD.LEVEL READ all");
+        cluster.wait_until_whole();
+        cluster.set_policy("default", |it| it.read_level = Level::All);
         eventually("all replicas agree", || match replies(&mut redis, "SMEMBERS a; SMEMBERS b") {
             found if found == expected => Ok(()),
             found => Err(found),
@@ -166,11 +167,11 @@ fn a_rename_that_is_cut_off_deletes_the_source_only_after_the_copy() {
 #[test]
 fn a_rename_and_a_flush_in_a_split_leave_what_the_other_side_writes() {
     let cluster = Cluster::start(&[1, 1, 1]);
-    ["default", "db1"].iter().for_each(|it| cluster.set_policy(it, |it| it.available = true));
+    cluster.set_policy("*", |it| it.write_level = Level::All);
     let [mut alone, mut others] = [0, 1].map(|node| Redis::to(cluster.addrs[node]));
     let before = "INCRBY n 10; SADD s old; SET p old";
-    run(&mut others, &format!("RD.LEVEL WRITE all; SELECT 1; {before}; SELECT 0; {before}"));
-    run(&mut others, "RD.LEVEL WRITE DEFAULT");
+    run(&mut others, &format!("SELECT 1; {before}; SELECT 0; {before}"));
+    cluster.set_policy("*", |it| it.available = true);
 
     cluster.cut_off_first();
     run(&mut alone, "RENAME n m; RENAME s t; RENAME p q; SELECT 1; FLUSHDB; SELECT 0; SADD two a");
@@ -178,7 +179,8 @@ fn a_rename_and_a_flush_in_a_split_leave_what_the_other_side_writes() {
     run(&mut others, &format!("SELECT 1; {meanwhile}; SELECT 0; {meanwhile}; HSET two f v"));
 
     cluster.links.heal();
-    run(&mut alone, "RD.LEVEL READ all");
+    cluster.wait_until_whole();
+    cluster.set_policy("*", |it| it.read_level = Level::All);
     let kept = "GET n; SMEMBERS s; GET p";
     let reads = format!("SELECT 1; {kept}; SELECT 0; {kept}; GET m; SMEMBERS t; GET q; HLEN two");
     eventually("the sides have merged", || match replies(&mut alone, &reads) {

@@ -29,8 +29,7 @@ fn now_ms() -> u64 {
 impl Stepped {
     /// The same connection in the test's bucket.
     pub fn in_bucket_of(mut self, cluster: &crate::Cluster) -> Self {
-        let reply = self.run(&[&format!("RD.BUCKET {}", cluster.bucket)], |_, _| {});
-        assert!(reply.ends_with(&cluster.bucket), "{reply}");
+        assert_eq!(self.run(&[&cluster.select()], |_, _| {}), "+OK");
         self
     }
 

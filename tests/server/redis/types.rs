@@ -1,6 +1,7 @@
 //! Counters and collections through the Redis front, where a real Redis is no measure: concurrent
 //! clients, splits, large collections and limits.
 
+use ringdove::client::Level;
 use std::collections::BTreeSet;
 use std::thread;
 
@@ -100,10 +101,11 @@ fn pipelines_through_every_node_lose_and_double_nothing_while_a_node_joins() {
 #[test]
 fn the_counters_and_collections_of_both_sides_of_a_split_merge() {
     let cluster = Cluster::start(&[1, 2, 1]);
-    cluster.set_policy("default", |policy| policy.available = true);
+    cluster.set_policy("default", |policy| policy.write_level = Level::All);
     let [mut alone, mut others] = [0, 1].map(|node| Redis::to(cluster.addrs[node]));
     let before = ["INCRBY sum 5", "INCRBY reset 5", "SADD set a b", "HSET cart tea 1 jam 1"];
-    alone.pipeline(&[&["RD.LEVEL WRITE all"], &before[..], &["RD.LEVEL WRITE DEFAULT"]].concat());
+    alone.pipeline(&before);
+    cluster.set_policy("default", |policy| policy.available = true);
 
     cluster.cut_off_first();
     alone.pipeline(&[
@@ -127,8 +129,8 @@ fn the_counters_and_collections_of_both_sides_of_a_split_merge() {
 
     cluster.links.heal();
     cluster.wait_until_whole();
+    cluster.set_policy("default", |policy| policy.read_level = Level::All);
     for mut redis in [alone, others] {
-        redis.ask("RD.LEVEL READ all");
         let mut read = |command: &str| redis.ask(command);
         assert_eq!(texts(&read("MGET sum reset")), ["16", "1"]);
         assert_eq!(sorted(&read("SMEMBERS set")), "a");
@@ -321,11 +323,11 @@ fn a_database_is_a_bucket_that_flushdb_empties_alone() {
     third.pipeline(&["SELECT 3", "INCR a", "HSET b c d", "SET c 1"]);
     assert!(matches!(third.ask("TTL b"), Reply::Number(400..=500)));
     assert_eq!(third.ask("DBSIZE"), Reply::Number(3));
-    first.ask("RD.BUCKET db3");
+    first.ask("SELECT 3");
     assert_eq!(first.ask("HGET b c").text(), "d");
     assert_eq!(third.ask("FLUSHDB").text(), "OK");
     assert_eq!(sorted(&first.ask("KEYS *")), "");
-    first.ask("RD.BUCKET default");
+    first.ask("SELECT 0");
     assert_eq!(sorted(&first.ask("KEYS *")), "a b");
 }
 

@@ -72,6 +72,4 @@ fn wrong_watches_are_refused() {
         let reply = redis.ask(command).text();
         assert!(reply.contains(expected), "{command}: {reply}");
     }
-    redis.ask("RD.LEVEL READ serial");
-    assert!(redis.ask("RD.WATCH k").text().contains("cannot be serial"));
 }

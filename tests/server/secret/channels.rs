@@ -86,7 +86,7 @@ fn the_monitoring_commands_tell_a_token_nothing_of_other_buckets() {
     exchange(&mut open(Role::Write, "*", 1), "CLIENT KILL TYPE pubsub\r\n", "-NOPERM");
     exchange(&mut open(Role::Write, "*", 1), "SLOWLOG RESET\r\n", "-NOPERM");
     exchange(&mut open(Role::Read, "default", 0), "DBSIZE\r\n", ":0");
-    exchange(&mut open(Role::Read, "db1", 0), "RD.BUCKET db1\r\nDBSIZE\r\n", ":0");
+    exchange(&mut open(Role::Read, "db1", 0), "SELECT 1\r\nDBSIZE\r\n", ":0");
     exchange(&mut open(Role::Read, "db1", 2), "MEMORY USAGE m-key\r\n", "-NOPERM");
     assert_eq!(seen_by(open(Role::Read, "*", 1)), [true; 5]);
 }

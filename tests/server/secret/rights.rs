@@ -1,6 +1,8 @@
 //! What each role may do, over each front.
 
 use super::*;
+use ringdove_protocol::ring::steps::SettingChange;
+use ringdove_protocol::wire::{ClusterRequest, Request};
 
 /// The actions of a caller, each with the least role that it needs. `None` means that it needs no
 /// token.
@@ -96,13 +98,13 @@ pub(super) fn over_redis(
     token: Option<&Token>,
 ) -> Option<String> {
     let command = match what {
-        "read a" => "RD.BUCKET a\r\nGET k",
-        "read b" => "RD.BUCKET b\r\nGET k",
-        "write a" => "RD.BUCKET a\r\nSET k v",
+        "read a" => "SELECT 1\r\nGET k",
+        "read b" => "SELECT 2\r\nGET k",
+        "write a" => "SELECT 1\r\nSET k v",
         _ if what.contains("script") && !cfg!(feature = "lua") => return None,
-        "run a script in a" => "RD.BUCKET a\r\nEVAL \"redis.call('SET', 'k', 'v')\" 1 k",
-        "run a script in b" => "RD.BUCKET b\r\nEVAL \"redis.call('GET', 'k')\" 1 k",
-        "run a read-only script in a" => "RD.BUCKET a\r\nEVAL_RO \"redis.call('GET', 'k')\" 1 k",
+        "run a script in a" => "SELECT 1\r\nEVAL \"redis.call('SET', 'k', 'v')\" 1 k",
+        "run a script in b" => "SELECT 2\r\nEVAL \"redis.call('GET', 'k')\" 1 k",
+        "run a read-only script in a" => "SELECT 1\r\nEVAL_RO \"redis.call('GET', 'k')\" 1 k",
         "list all" => "RD.SIBLINGS",
         "status" => "INFO",
         _ => return None,
@@ -146,6 +148,15 @@ fn each_role_may_do_what_the_table_says_over_each_front() {
     let secret = ClusterSecret::random();
     let cluster = safe(&[2], &secret);
     let at = cluster.addrs[0];
+    for (database, bucket) in [(1, "a"), (2, "b")] {
+        let map = SettingChange::MapDatabase {
+            database,
+            bucket: Some(bucket.to_owned()),
+            is_confirmed: true,
+        };
+        rt::block_on(cluster.client(0).execute(Request::Cluster(ClusterRequest::Change(map))))
+            .unwrap();
+    }
     let roles = Role::ALL.into_iter().flat_map(|role| [(role, "*"), (role, "a*")]);
     for (role, buckets) in roles {
         let token = token(&secret, role, buckets);

@@ -13,6 +13,7 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 SWAP = "local old = redis.call('GET', KEYS[1]) redis.call('SET', KEYS[1], ARGV[1]) return old"
+READ = "return redis.call('GET', KEYS[1])"
 ADD = "return redis.call('INCRBY', KEYS[1], ARGV[1])"
 LEASE_METHODS = {"acquire": "POST", "renew": "PUT", "release": "DELETE", "inspect": "GET"}
 # The families of keys that are in a serial or a tagged bucket, and their Redis databases.
@@ -41,18 +42,13 @@ class Redis:
             retry=Retry(NoBackoff(), 0),
             decode_responses=True,
         )
-        self._is_ready = False
 
     def close(self) -> None:
         self._connection.disconnect()
-        self._is_ready = False
 
     def send(self, op: Operation) -> None:
         op.outcome = "refused"
         try:
-            if not self._is_ready:
-                self._call("RD.LEVEL", "READ", "serial")
-                self._is_ready = True
             self._call("SELECT", DATABASES.get(op.key.split(".")[0], 0))
             op.outcome = "unknown"
             self._run(op)
@@ -77,6 +73,9 @@ class Redis:
         is_done = True
         pairs = [word for key in copies_of(op) for word in (key, op.value)]
         match op.via:
+            # In an ordinary bucket a plain GET is no serial operation.
+            case "GET" if op.key.split(".")[0] not in DATABASES:
+                op.seen = self._call("EVAL_RO", READ, "1", op.key) or ""
             case "GET" | "GETDEL":
                 op.seen = self._call(op.via, op.key) or ""
             case "SET NX":

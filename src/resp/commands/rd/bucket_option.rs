@@ -1,7 +1,7 @@
 //! The option `BUCKET name`, with which an `RD.` command names the bucket of its key.
 //!
-//! `RD.BUCKET` is state of a connection, which a client library loses when it reconnects. This option
-//! needs no such state. Not here: the rights to the bucket, which are checked for each request
+//! It needs no state in the connection, which a client library would lose when it reconnects.
+//! Not here: the rights to the bucket, which are checked for each request
 //! (`server`).
 
 use bytes::Bytes;

@@ -12,7 +12,7 @@ use ringdove_protocol::wire::{
     Answer, Basis, GetReply, Level, PutReply, Question, Request, Response,
 };
 
-use self::bucket_option::{InBucket, bucket_name};
+use self::bucket_option::InBucket;
 pub use self::bucket_option::{named_bucket, names_serial_bucket};
 use super::expire::with_expiry;
 use super::times::{Expiry, ExpiryOption, signed};
@@ -194,35 +194,42 @@ pub fn siblings(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     ))
 }
 
-/// `RD.LEVEL [READ level] [WRITE level] [STRICT | LOCAL | AVAILABLE yes | no]`: sets the levels and
-/// options of this connection, and returns them with what the bucket's policy adds.
+/// `RD.LEVEL [READ | WRITE one | default] [LOCAL | AVAILABLE yes | no]`: weakens the requests of this
+/// connection, and returns its levels and options with what the bucket's policy adds.
+///
+/// A client library loses this state when it reconnects, so no promise may depend on it.
 pub fn levels(settings: &mut Settings, arguments: &Arguments) -> StepResult {
+    let only_weakens = || {
+        Reply::error(
+            "RD.LEVEL can only weaken a connection, because a reconnect would undo it; use the level \
+             ONE or DEFAULT, and set others with `ringdove bucket set`",
+        )
+    };
+    let weakest = |value: &Bytes| match level(value) {
+        Ok(named @ (None | Some(Level::One | Level::Count(1)))) => Ok(named),
+        Ok(Some(_)) | Err(_) => Err(only_weakens()),
+    };
     let (mut read, mut write) = (settings.read, settings.write);
-    let mut reads_serially = settings.reads_serially;
     let mut options = Options::from(arguments, 1);
     while let Some(option) = options.next() {
         let value = options.value()?;
         match option.as_str() {
-            "READ" => {
-                reads_serially = value.eq_ignore_ascii_case(b"serial");
-                read = if reads_serially { Some(Level::Quorum) } else { level(value)? };
-            }
-            "WRITE" => write.level = level(value)?,
-            "STRICT" => write.strict = switch(value)?,
+            "READ" => read = weakest(value)?,
+            "WRITE" => write.level = weakest(value)?,
+            "STRICT" => return Err(only_weakens()),
             "LOCAL" => write.local = switch(value)?,
             "AVAILABLE" => write.available = switch(value)?,
             _ => return Err(syntax()),
         }
     }
-    (settings.read, settings.write, settings.reads_serially) = (read, write, reads_serially);
+    (settings.read, settings.write) = (read, write);
     let policy = settings.policy();
     let applies = read.is_none() || write.level.is_none();
     let shown = |on: bool| Reply::text(if on { "yes" } else { "no" });
-    let read_level = read.unwrap_or(policy.read_level).to_string();
     let levels = [
-        ("read", Reply::text(if reads_serially { "serial" } else { &read_level })),
+        ("read", Reply::text(read.unwrap_or(policy.read_level).to_string())),
         ("write", Reply::text(write.level.unwrap_or(policy.write_level).to_string())),
-        ("strict", shown(write.strict || write.level.is_none() && policy.strict)),
+        ("strict", shown(write.level.is_none() && policy.strict)),
     ];
     let options = [
         ("local", write.local || applies && policy.local),
@@ -231,13 +238,4 @@ pub fn levels(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     // Options that are off are left out.
     let options = options.into_iter().filter(|(_, on)| *on).map(|(name, on)| (name, shown(on)));
     Ok(Step::Done(marked(levels.into_iter().chain(options), false)))
-}
-
-/// `RD.BUCKET [name]`: chooses the bucket of this connection's keys, and returns it.
-pub fn bucket(settings: &mut Settings, arguments: &Arguments) -> StepResult {
-    if let Some(name) = arguments.get(1) {
-        (settings.bucket, settings.database) = (bucket_name(name)?.to_owned(), 0);
-        settings.is_bucket_named = true;
-    }
-    Ok(Step::Done(Reply::text(settings.bucket.clone())))
 }

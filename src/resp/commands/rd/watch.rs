@@ -31,11 +31,6 @@ pub fn watch(settings: &mut Settings, arguments: &Arguments) -> StepResult {
             _ => return Err(syntax()),
         }
     }
-    if settings.reads_serially {
-        return Err(Reply::error(
-            "a watch cannot be serial; send RD.LEVEL READ quorum, or watch on another connection",
-        ));
-    }
     let reading = settings.reading();
     let operation = Operation::new(key.clone(), Action::Watch(watch))
         .with_level(reading.sent_level(), false)

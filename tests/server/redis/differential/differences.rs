@@ -140,7 +140,7 @@ const DIFFERENCES: &[Difference] = &[
         },
     ),
     (
-        &["RD.SET", "RD.DEL", "RD.SIBLINGS", "RD.LEVEL", "RD.BUCKET"],
+        &["RD.SET", "RD.DEL", "RD.SIBLINGS", "RD.LEVEL"],
         "Redis lacks them and gets SET, DEL or PING; later commands show their effects",
         |_| true,
     ),

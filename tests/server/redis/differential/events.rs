@@ -62,7 +62,7 @@ fn is_left_out(command: &Command) -> bool {
         "FLUSHDB" => true,
         // With a deadline that has passed, Redis 7.0 stores the value and lets it expire later.
         "SET" | "RD.SET" => has("EXAT") || has("PXAT"),
-        name => ["SELECT", "RESET", "RD.BUCKET"].contains(&name),
+        name => ["SELECT", "RESET"].contains(&name),
     }
 }
 

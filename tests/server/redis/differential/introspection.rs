@@ -81,7 +81,7 @@ fn info_counts_the_keys_of_each_database_or_says_that_it_estimates() {
     let cluster = Cluster::start(&[2]);
     let mut redis = Redis::to(cluster.addrs[0]);
     assert_eq!(redis.ask("INFO keyspace").text(), "# Keyspace\r\n");
-    redis.pipeline(&["SET a 1 EX 600", "RD.BUCKET db012", "SET a 1", "SELECT 12", "SADD s a b"]);
+    redis.pipeline(&["SET a 1 EX 600", "RD.SET a 1 BUCKET db012", "SELECT 12", "SADD s a b"]);
     assert!(redis.ask("INFO").text().ends_with("# Keyspace\r\ndb0:keys=1\r\ndb12:keys=1\r\n"));
     redis.pipeline(&Vec::from_iter((1..3_000).map(|key| format!("SET {key} 1"))));
     assert_eq!(redis.ask("INFO keyspace").text(), "# Keyspace\r\ndb0:keys=1\r\ndb12:keys=3000\r\n");
