@@ -442,13 +442,6 @@ impl Control {
         matches!(&self.core.phase, Phase::Founding(it) if it.is_unreached(&self.core.me))
     }
 
-    /// Whether this node is a cluster of one, while another cluster misses a member of its name at
-    /// its address. It has then probably lost its disk, and clients should not be sent to it.
-    pub fn is_in_place_of_member(&self) -> bool {
-        let Phase::Member(members) = &self.core.phase else { return false };
-        self.foreign_nodes.is_in_place_of_member(members, self.core.me.now)
-    }
-
     /// When [`Event::Tick`] is due at the latest.
     pub fn next_deadline(&self) -> Now {
         self.next_tick

@@ -33,9 +33,6 @@ pub struct Standing {
     pub is_filling: bool,
     /// The IDs that the node's data had before, and those of members that last had its address.
     pub earlier_ids: Vec<NodeId>,
-    /// Whether the node is a cluster of one, while another cluster misses a member of its name and
-    /// address. It has then probably lost its disk.
-    pub is_in_place_of_member: bool,
     /// The members whose disks take no writes.
     pub read_only: Vec<MemberNumber>,
 }
@@ -109,7 +106,6 @@ impl Control {
         Standing {
             is_filling: state.is_filling,
             earlier_ids: own_ids.chain(at_my_address.map(|known| known.id)).collect(),
-            is_in_place_of_member: self.is_in_place_of_member(),
             read_only: members.read_only().map(|(number, _)| number).collect(),
         }
     }
@@ -121,7 +117,7 @@ fn check_ring(node: &NodeFacts<'_>) -> Result<(), &'static str> {
     };
     if !view.is_member() {
         Err("this node has left its cluster")
-    } else if node.standing.is_in_place_of_member {
+    } else if view.is_misplaced {
         Err("this node is a cluster of its own, in the place of a member of another")
     } else if node.shards.iter().flatten().any(|shard| shard.is_returning) {
         // A rolling restart would stop the next node while the others still do without this one. The

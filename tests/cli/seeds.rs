@@ -121,7 +121,7 @@ fn the_only_seed_returns_to_its_cluster_after_it_has_lost_its_disk() {
 }
 
 #[test]
-fn a_wiped_node_without_seeds_is_neither_healthy_nor_ready() {
+fn a_wiped_node_without_seeds_is_not_ready_and_serves_no_keys() {
     let home = directory();
     let addr = free_addr();
     let first = start(home.path(), "ann", addr, &[]);
@@ -137,6 +137,25 @@ fn a_wiped_node_without_seeds_is_neither_healthy_nor_ready() {
         std::io::read_to_string(stream).expect("text")
     });
     first.run(&["status", "--check"]).with(8);
+    // It would answer that no key exists, also once its cluster has stopped calling it.
+    drop(second);
+    for line in ["get k", "put k v", "counter add n", "keys", "siblings list"] {
+        let told = first.typed(line).with(6).err;
+        assert!(told.contains("in the place of a member"), "{line}: {told}");
+    }
+    let replies = super::silent::redis_replies(&first, ["GET k".to_owned()].into_iter());
+    assert!(replies[0].contains("in the place of a member"), "{replies:?}");
+}
+
+#[test]
+fn a_node_that_finds_only_itself_behind_a_name_founds_no_cluster_unless_it_expects_that() {
+    let (home, addr) = (directory(), free_addr());
+    let seeds = ["--seeds", &format!("localhost:{}", addr.port())];
+    let waiting = start(home.path(), "ann", addr, &seeds);
+    until_shown("leads only to this node", || waiting.run(&["status"]).out);
+    drop(waiting);
+    start(home.path(), "ann", addr, &[&seeds[..], &["--expect", "1"]].concat())
+        .says("serving cluster ");
 }
 
 #[test]

@@ -17,7 +17,6 @@ use ringdove_protocol::wire::datagram::{FoundingStage, Hello};
 
 use crate::core::{Core, Phase};
 use crate::event::{Dialled, Effect, Now};
-use crate::gossip::Membership;
 use crate::problems::{ClusterSeen, Problem, Subject};
 
 /// The most nodes that are remembered.
@@ -59,11 +58,6 @@ pub(crate) struct ForeignNodes {
 impl ForeignNodes {
     fn recent(&self, now: Now) -> impl Iterator<Item = &Seen> {
         self.seen.values().filter(move |seen| now <= seen.at + REPORT_TIME)
-    }
-
-    /// Whether this node is a cluster of one in the place of a member that lost its disk.
-    pub(crate) fn is_in_place_of_member(&self, members: &Membership, now: Now) -> bool {
-        members.others.is_empty() && self.recent(now).any(|seen| seen.kind == Kind::FormerCluster)
     }
 
     /// Whether a member of another cluster was seen lately at this address.
@@ -156,6 +150,12 @@ impl ForeignNodes {
             }
             return;
         };
+        if let Phase::Member(members) = &mut core.phase
+            && kind == Kind::FormerCluster
+            && members.others.is_empty()
+        {
+            members.note_misplaced();
+        }
         self.seen.retain(|_, seen| now <= seen.at + REPORT_TIME);
         // Only some of a member's hellos show that it misses this node.
         let outranks = |seen: &Seen| seen.kind < kind && seen.hello.cluster() == hello.cluster();

@@ -34,6 +34,8 @@ pub(super) enum Obstacle<'a> {
     SeveralNodes(&'a str),
     /// Two seeds of a list lead to one node ID.
     OneNode(&'a str, &'a str),
+    /// The only seed is a name that leads to this node. It may have further records in a moment.
+    OnlyItself(&'a str),
     /// No seed of the list leads to this node.
     NotListed,
     /// Enough nodes with lower IDs answer.
@@ -203,6 +205,11 @@ impl<'a> Survey<'a> {
             obstacles.insert(0, Obstacle::Silent(silent));
         } else if obstacles.is_empty() && !founders.contains_key(&self.me.state.id) {
             obstacles.push(Obstacle::NotListed);
+        } else if let [seed] = Vec::from_iter(seeds.into_values())[..]
+            && obstacles.is_empty()
+            && Lookup::is_name(seed)
+        {
+            obstacles.push(Obstacle::OnlyItself(seed));
         }
         founders
     }

@@ -155,6 +155,7 @@ impl Survey<'_> {
             Obstacle::OneNode(first, second) => {
                 format!("{first} and {second} are one node, or use copies of one data directory")
             }
+            Obstacle::OnlyItself(seed) => format!("{seed} leads only to this node"),
             Obstacle::NotListed => {
                 "this node is not in its seed list; it will join the cluster that the listed nodes found"
                     .to_owned()
@@ -272,6 +273,7 @@ impl Survey<'_> {
             Obstacle::SeveralNodes(_) => {
                 "add --expect with the number of founders, or list each node by an address of its own".into()
             }
+            Obstacle::OnlyItself(_) => "add --expect with the number of founders, which is 1 for a single node".into(),
             Obstacle::OneNode(..) => "list each node once".into(),
             Obstacle::VotedOnOtherTerms => {
                 "start it as before, or with an empty data directory".into()

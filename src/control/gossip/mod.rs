@@ -154,6 +154,8 @@ pub(super) struct Membership {
     random: ChaCha8Rng,
     /// Whether members remember more of this node than its disk: longer logs, or a later start.
     pub rolled_back: bool,
+    /// See [`View::is_misplaced`](ringdove_protocol::ring::View::is_misplaced).
+    pub is_misplaced: bool,
     /// How often a member has remembered later probes of this process than it does itself.
     memory_rollbacks: u32,
     /// The protocol that a leader has asked this node to commit to, until that is acted on;
@@ -210,6 +212,7 @@ impl Membership {
             own_fingerprint: 0,
             random: ChaCha8Rng::seed_from_u64(seed),
             rolled_back: false,
+            is_misplaced: false,
             memory_rollbacks: 0,
             asked_to_commit: 0,
             superseded: false,

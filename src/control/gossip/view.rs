@@ -143,6 +143,12 @@ impl Membership {
         details.is_none_or(|details| details.disks == DiskState::Fine)
     }
 
+    /// Notes that another cluster misses this node as its member. That holds until the node is
+    /// restarted, also if that cluster falls silent.
+    pub fn note_misplaced(&mut self) {
+        self.changed |= !std::mem::replace(&mut self.is_misplaced, true);
+    }
+
     /// The cluster as this node sees it.
     pub fn view(&self) -> View {
         // A shard cannot address a member before it knows how many shards that member has.
@@ -160,6 +166,7 @@ impl Membership {
             rolled_back: self.rolled_back,
             memory_rollbacks: self.memory_rollbacks,
             is_retired: false,
+            is_misplaced: self.is_misplaced,
             is_avoided: self.is_avoided(self.me),
             slow: self.slow_members(),
             silent: self.silent_members(),

@@ -138,6 +138,7 @@ pub(crate) fn broken_policies(ring: &Ring) -> BTreeSet<BrokenPolicy> {
         rolled_back: false,
         memory_rollbacks: 0,
         is_retired: false,
+        is_misplaced: false,
         is_avoided: false,
         slow: Vec::new(),
         silent: Vec::new(),

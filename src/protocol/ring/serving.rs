@@ -86,6 +86,7 @@ mod tests {
             rolled_back: false,
             memory_rollbacks: 0,
             is_retired: false,
+            is_misplaced: false,
             is_avoided: false,
             slow: Vec::new(),
             silent: Vec::new(),

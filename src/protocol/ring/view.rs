@@ -44,6 +44,9 @@ pub struct View {
     /// Whether this node has given up the ID that the ring names. It serves no requests until it has
     /// been admitted under its new one.
     pub is_retired: bool,
+    /// Whether this node has founded a cluster of its own in the place of a member of another, probably
+    /// because it has lost its disk. It serves no requests for keys.
+    pub is_misplaced: bool,
     /// Whether this node does not store writes in time, so that the other members do without it.
     pub is_avoided: bool,
     /// The members that are steadily slower than the others, which may include this node. They are up,

@@ -178,6 +178,7 @@ fn view_of_minority(ring: &Ring, roster: &Roster) -> Option<View> {
         rolled_back: false,
         memory_rollbacks: 0,
         is_retired: false,
+        is_misplaced: false,
         is_avoided: false,
         slow: Vec::new(),
         silent: Vec::new(),

@@ -140,7 +140,9 @@ fn a_wiped_node_without_seeds_says_that_it_is_not_the_member_that_it_was() {
     net.start(0);
     net.run(5.0);
     assert_eq!(health(&net, 0), "degraded");
-    assert!(net.machine(0).is_in_place_of_member() && !net.machine(1).is_in_place_of_member());
+    let is_misplaced =
+        |place: usize| net.nodes[place].view.as_ref().is_some_and(|it| it.is_misplaced);
+    assert_eq!([0, 1].map(is_misplaced), [true, false]);
     let advice = finding(&net, 0, "other-cluster").expect("it is reported").next;
     assert!(advice.starts_with("Unless it is a detached backup"), "{advice}");
     assert!(advice.contains("stop 10.0.0.1:7400,"), "{advice}");

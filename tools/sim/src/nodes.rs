@@ -78,6 +78,7 @@ impl Nodes {
             rolled_back: node.is_rolled_back && node.peer_is_up.values().any(|is_up| *is_up),
             memory_rollbacks: 0,
             is_retired: false,
+            is_misplaced: false,
             is_avoided: node.is_avoided,
             slow: node.slow.clone(),
             silent: node.silent.clone(),

@@ -77,6 +77,7 @@ impl Nodes {
                 rolled_back: false,
                 memory_rollbacks: 0,
                 is_retired: false,
+                is_misplaced: false,
                 is_avoided: false,
                 slow: Vec::new(),
                 silent: Vec::new(),

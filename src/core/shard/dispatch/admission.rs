@@ -8,9 +8,9 @@ use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
 use ringdove_protocol::ring::{Token, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
-    self, Action, Basis, ClusterRequest, Commands, Decline, FailureReason, Header, KeyBounds,
-    KeyQuery, Keyed, Kind, PeerMessage, Put, Question, Request, SideEffect, UnmetLevel, Watch,
-    Write, literal,
+    self, Action, Basis, ClusterRequest, Commands, Decline, FailureCode, FailureReason, Header,
+    KeyBounds, KeyQuery, Keyed, Kind, PeerMessage, Put, Question, Request, Scope, SideEffect,
+    UnmetLevel, Watch, Write, literal,
 };
 
 use crate::shard::Shard;
@@ -34,7 +34,21 @@ impl Shard {
         if !self.core.is_in_shard(token.slot()) {
             return Err(FailureReason::WrongShard);
         }
+        self.check_place()?;
         self.admit_work(bytes)
+    }
+
+    /// Refuses a request for keys that are probably in another cluster.
+    #[inline]
+    fn check_place(&self) -> Result<(), FailureReason> {
+        if self.core.view.as_ref().is_some_and(|view| view.is_misplaced) {
+            return Err(FailureReason::other(
+                FailureCode::NotReady,
+                "this node is a cluster of its own, in the place of a member of another, and has probably lost its \
+                 data directory; nothing was done; start it on that directory, or see `ringdove doctor`",
+            ));
+        }
+        Ok(())
     }
 
     /// Refuses a request that holds this many bytes unless this node is a member and has room for
@@ -68,7 +82,10 @@ impl Shard {
         let (requests, held) = self.admitted();
         self.note_load(requests, held);
         let config = &self.core.config;
-        self.core.view.as_ref().is_some_and(|view| view.is_member() && !view.is_retired)
+        self.core
+            .view
+            .as_ref()
+            .is_some_and(|view| view.is_member() && !view.is_retired && !view.is_misplaced)
             && self.reconnect.len() == 0
             && requests + commands <= config.requests_max
             && held + bytes as u64 <= config.request_bytes_max
@@ -221,7 +238,9 @@ impl Shard {
             // not keep it from ending.
             Some(_) if step.is_some() && self.core.view.is_some() => {}
             Some(_) => self.admit(token, spec.bytes)?,
-            None => self.admit_work(spec.bytes)?,
+            // The status and the problems of a misplaced node must stay visible.
+            None if matches!(spec.scope, Scope::Cluster) => self.admit_work(spec.bytes)?,
+            None => self.check_place().and_then(|()| self.admit_work(spec.bytes))?,
         }
         if request.wait_ms().is_some() {
             self.admit_wait()?;

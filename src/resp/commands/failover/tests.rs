@@ -347,6 +347,7 @@ fn nothing_is_published_before_the_node_has_a_ring() {
         rolled_back: false,
         memory_rollbacks: 0,
         is_retired: false,
+        is_misplaced: false,
         is_avoided: false,
         slow: Vec::new(),
         silent: Vec::new(),

@@ -338,6 +338,7 @@ impl Cluster {
             rolled_back: false,
             memory_rollbacks: self.memory_rollbacks.get(&node).copied().unwrap_or(0),
             is_retired: false,
+            is_misplaced: false,
             is_avoided: false,
             slow: self.slow.iter().copied().map(MemberNumber).collect(),
             silent: Vec::new(),
