@@ -453,6 +453,12 @@ impl Control {
         self.core.me.state.id
     }
 
+    /// Tells this node that no revocation of a token is missing in the lineage of this ring. As the
+    /// leader, it then records that in the ring.
+    pub fn trust_revocations(&mut self, ring: &Ring) {
+        self.core.me.trusted_lineage = Some(ring.lineage);
+    }
+
     /// Whether this node helped to found the lineage of this ring, and knows that no revocation of
     /// an access token was lost in that.
     pub fn kept_revocations(&self, ring: &Ring) -> bool {

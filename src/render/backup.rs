@@ -181,7 +181,7 @@ fn revocations_text(checked: &CheckReport, revoked: &[String], when: &str) -> St
         _ => format!("Still revoked: {}.", revoked.join(", ")),
     };
     format!(
-        "If the cluster has a secret: tokens revoked after {} are valid again {when}. Revoke them again. {kept}\n",
+        "If the cluster has a secret: all tokens are refused {when}, until you revoke again those revoked after {}, or run `ringdove token confirm`. {kept}\n",
         made.as_deref().unwrap_or("the backup")
     )
 }

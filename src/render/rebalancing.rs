@@ -61,6 +61,9 @@ fn change_texts(asked: Option<&ProposedChange>) -> (&'static str, &'static str) 
         Some(ProposedChange::Manual(false)) => {
             ("New members get their share at once", "No change, joins were automatic already")
         }
+        Some(ProposedChange::Revoke { tokens, .. }) if tokens.is_empty() => {
+            ("Confirmed", "No change, nothing was in doubt")
+        }
         Some(ProposedChange::Revoke { .. }) => ("Revoked", "No change, it was revoked already"),
         Some(
             ProposedChange::Join { .. }

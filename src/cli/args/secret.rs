@@ -63,6 +63,9 @@ pub(crate) struct TokenArgs {
 pub(crate) enum TokenCommand {
     /// Print a new token
     New(NewTokenArgs),
+    /// Accept tokens again after a restore, if none was revoked since the backup
+    #[command(after_help = "Example:\n  ringdove token confirm --secret-file cluster.secret")]
+    Confirm,
     /// End tokens before their time, by their numbers
     Revoke(RevokeArgs),
     /// Print what a token allows

@@ -54,7 +54,7 @@ pub(crate) fn secret(
     Ok(Exit::Ok)
 }
 
-/// Runs `token new`, `token revoke` or `token show`.
+/// Runs a subcommand of `token`.
 pub(crate) async fn tokens(
     common: &Common,
     args: &TokenArgs,
@@ -62,17 +62,8 @@ pub(crate) async fn tokens(
 ) -> Result<Exit, CliError> {
     match &args.command {
         TokenCommand::New(args) => new_token(common, args, output),
-        TokenCommand::Revoke(args) => {
-            let (tokens, only) = (args.tokens.clone(), args.only);
-            change(
-                common,
-                Default::default(),
-                ProposedChange::Revoke { tokens, only }.into(),
-                None,
-                output,
-            )
-            .await
-        }
+        TokenCommand::Confirm => revoke(common, Vec::new(), false, output).await,
+        TokenCommand::Revoke(args) => revoke(common, args.tokens.clone(), args.only, output).await,
         TokenCommand::Show => {
             let Some(token) = token(common)? else {
                 let next = "name its file with --token-file, or set RINGDOVE_TOKEN";
@@ -87,6 +78,17 @@ pub(crate) async fn tokens(
             Ok(Exit::Ok)
         }
     }
+}
+
+/// Adds to the list of revoked tokens, which also confirms that list.
+async fn revoke(
+    common: &Common,
+    tokens: Vec<u32>,
+    only: bool,
+    output: &mut Output,
+) -> Result<Exit, CliError> {
+    change(common, Default::default(), ProposedChange::Revoke { tokens, only }.into(), None, output)
+        .await
 }
 
 fn new_token(common: &Common, args: &NewTokenArgs, output: &mut Output) -> Result<Exit, CliError> {

@@ -156,6 +156,7 @@ impl Core {
                 machine_boot: None,
                 past: None,
                 holds_protocol: false,
+                trusted_lineage: None,
                 replaces_by_name: false,
                 has_own_disk: false,
                 timeout_factor: TimeoutFactor::ONE,

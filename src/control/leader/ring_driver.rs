@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::register::successor;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use ringdove_protocol::ring::steps::{
@@ -126,7 +127,7 @@ impl RingDriver {
 
     /// The next ring that the leader wants, by the first of these rules that applies:
     ///
-    /// 1. The cluster switches to a newer protocol.
+    /// 1. The cluster switches to a newer protocol, or the revoked tokens are confirmed.
     /// 2. The partitions of members that have lost data get a new epoch, or the preparation of a
     ///    history takes a step.
     /// 3. Ready nodes join, and partitions are planned again.
@@ -142,7 +143,13 @@ impl RingDriver {
         ring: &Ring,
     ) -> Result<Option<Ring>, Refused> {
         let Phase::Member(members) = &core.phase else { return Ok(None) };
-        if let Some(next) = upgrade::switched(members, ring) {
+        let is_trusted = core.me.trusted_lineage == Some(ring.lineage);
+        let confirming =
+            || (is_trusted && ring.doubts_revocations() == Some(true)).then(|| successor(ring));
+        if let Some(mut next) = upgrade::switched(members, ring).or_else(confirming) {
+            if is_trusted {
+                next.confirm_revocations();
+            }
             return Ok(Some(next));
         }
         if let Some(next) = record_restores(ring, &self.progress.all()) {

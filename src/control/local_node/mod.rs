@@ -54,6 +54,8 @@ pub(super) struct LocalNode {
     pub keys: u64,
     /// Whether an operator has this node delay the switch to a newer protocol.
     pub holds_protocol: bool,
+    /// A lineage of the ring that is known to have lost no revocation of a token.
+    pub trusted_lineage: Option<u16>,
     /// Whether this node, if it is new, replaces the member of its name at any address.
     pub replaces_by_name: bool,
     /// Whether this node was started with `--restored` on a directory that is not known to be a backup.

@@ -40,11 +40,13 @@ impl ControlState {
         // The new cluster has no zones, so it keeps as many copies as one site did.
         let in_one_zone = old.and_then(|old| old.placement.by_zone.values().copied().max());
         let copies = in_one_zone.unwrap_or(settings.copies);
-        let settings = Settings { copies, manual: false, ..settings };
+        let settings = Settings { copies, manual: false, confirmed_lineage: 0, ..settings };
         let mut ring = found(ClusterId(random.random()), state.share, vec![member], settings);
         if let Some(old) = old {
             // The logs refer to retired actors by their index in this list.
             ring.dead = old.dead.clone();
+            // Like a cluster that is restored as a whole, it lacks the later revocations of tokens.
+            ring.lineage = 1;
             // The previous release can open the copy if it could open the original.
             ring.protocol = old.protocol.max(PROTOCOL_MIN);
             ring.policies = old.policies.for_backup_from(backup_ms);
@@ -73,7 +75,13 @@ impl ControlState {
         // The replica sets name the member by its number, so they are made again.
         let founded = found(ring.cluster, self.share, members, ring.settings.clone());
         let policies = ring.policies.clone();
-        self.ring = Some(Ring { dead, policies, protocol: ring.protocol, ..founded });
+        self.ring = Some(Ring {
+            dead,
+            policies,
+            protocol: ring.protocol,
+            lineage: ring.lineage,
+            ..founded
+        });
     }
 
     /// Whether this state comes from [`ControlState::detached`], and no node has started on it yet.

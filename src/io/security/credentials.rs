@@ -58,7 +58,10 @@ impl Credentials {
             Source::Secrets(secrets) => {
                 // The token has no expiry, because a connection keeps its token for as long as it
                 // is open. Only nodes that have proved that they have the secret ever see it.
-                let grant = Grant::new(Role::Admin, Buckets::all(), None);
+                let grant = Grant {
+                    number: Grant::OF_SECRET,
+                    ..Grant::new(Role::Admin, Buckets::all(), None)
+                };
                 secrets.all.iter().map(|secret| Token::new(secret, &grant)).collect()
             }
         }

@@ -127,11 +127,15 @@ pub struct Grant {
 }
 
 impl Grant {
+    /// The number of the grant that a holder of the secret presents. No issued token has it, and it
+    /// cannot be revoked.
+    pub const OF_SECRET: u32 = 0;
+
     /// A grant with a random number.
     pub fn new(role: Role, buckets: Buckets, until: Option<u32>) -> Self {
         let mut number = [0; 4];
         random::fill(&mut number);
-        Grant { role, buckets, number: u32::from_be_bytes(number), until }
+        Grant { role, buckets, number: u32::from_be_bytes(number).max(Grant::OF_SECRET + 1), until }
     }
 
     /// Fails if the grant has expired at `now_ms` (milliseconds since 1970), or if it has an expiry
@@ -175,6 +179,11 @@ pub enum TokenError {
     /// The token was revoked.
     #[error("the token was revoked; ask for a new one")]
     Revoked,
+    /// The cluster may have lost revocations.
+    #[error(
+        "the cluster was restored, and takes no token until `ringdove token confirm` is run with its secret"
+    )]
+    Unconfirmed,
     /// The buckets are neither a bucket name nor a prefix followed by `*`.
     #[error("{0:?} names no buckets; write a name, or its beginning and *")]
     Buckets(String),

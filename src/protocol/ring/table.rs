@@ -27,14 +27,21 @@ pub struct Settings {
     /// The numbers of revoked access tokens. Not serialized while empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revoked: Vec<u32>,
+    /// The latest [lineage](Ring::lineage) in which `revoked` is known to be complete. Not serialized
+    /// while 0.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub confirmed_lineage: u16,
 }
+
+/// The first protocol whose rings have [`Settings::confirmed_lineage`].
+const CONFIRMS_LINEAGE: u16 = 12;
 
 /// The most access tokens that can be revoked at a time.
 pub const REVOKED_MAX: usize = 1_000;
 
 impl Default for Settings {
     fn default() -> Self {
-        Settings { copies: 3, manual: false, revoked: Vec::new() }
+        Settings { copies: 3, manual: false, revoked: Vec::new(), confirmed_lineage: 0 }
     }
 }
 
@@ -126,6 +133,20 @@ impl Away {
 }
 
 impl Ring {
+    /// Whether revocations may have been lost when this lineage began, and nobody has confirmed them
+    /// since. `None` if the ring's protocol cannot record that.
+    pub fn doubts_revocations(&self) -> Option<bool> {
+        (self.protocol >= CONFIRMS_LINEAGE)
+            .then_some(self.lineage > self.settings.confirmed_lineage)
+    }
+
+    /// Records that the list of revoked tokens is complete.
+    pub fn confirm_revocations(&mut self) {
+        if self.doubts_revocations() == Some(true) {
+            self.settings.confirmed_lineage = self.lineage;
+        }
+    }
+
     /// The partition that a slot lies in.
     pub fn partition(&self, slot: Slot) -> &Partition {
         &self.partitions[self.partition_index(slot)]

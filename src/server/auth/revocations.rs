@@ -1,9 +1,8 @@
-//! The tokens that the ring lists as revoked, and the warning when that list may have been rolled
-//! back.
+//! The tokens that the ring lists as revoked, and whether that list may have been rolled back.
 //!
 //! Revocations are part of the ring. So a cluster that continues from an old ring, after a restore
-//! or a forced epoch, accepts the tokens that were revoked since then. No node can know their
-//! numbers.
+//! or a forced epoch, lacks those that came later. No node can know their numbers, so all tokens are
+//! refused until the holder of the secret has confirmed the list.
 
 use ringdove_control::{Notice, Severity};
 use ringdove_io::security::number_text;
@@ -21,18 +20,9 @@ pub(super) struct Revocations {
     numbers: Vec<u32>,
     /// The lineage of the ring that lists them; `None` before the first ring.
     lineage: Option<u16>,
-}
-
-/// What a new ring means for the revocations.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Update {
-    /// The revocations have not changed.
-    Same,
-    /// An operator has changed the revocations.
-    Changed,
-    /// The ring was created without a quorum of the previous one, so later revocations may be
-    /// missing.
-    MaybeUndone,
+    /// A lineage that is known to have lost no revocation.
+    trusted: Option<u16>,
+    pub(super) is_in_doubt: bool,
 }
 
 impl Revocations {
@@ -40,41 +30,31 @@ impl Revocations {
         self.numbers.binary_search(&number).is_ok()
     }
 
-    /// Accepts the lineage of `ring`, so that it does not cause [`Update::MaybeUndone`].
+    /// Notes that no revocation was lost when the lineage of `ring` began.
     pub(super) fn trust_lineage(&mut self, ring: &Ring) {
-        self.lineage = Some(ring.lineage);
+        self.trusted = Some(ring.lineage);
     }
 
-    /// Replaces the revocations by those that `ring` lists.
-    pub(super) fn update_from_ring(&mut self, ring: &Ring) -> Update {
+    /// Replaces the revocations by those that `ring` lists. Returns whether anything has changed.
+    pub(super) fn update_from_ring(&mut self, ring: &Ring) -> bool {
         let is_new_lineage =
             self.lineage.replace(ring.lineage).is_some_and(|it| it != ring.lineage);
         let is_changed = self.numbers != ring.settings.revoked;
         self.numbers.clone_from(&ring.settings.revoked);
-        match (is_new_lineage, is_changed) {
-            (true, _) => Update::MaybeUndone,
-            (false, true) => Update::Changed,
-            (false, false) => Update::Same,
-        }
+        // Until the protocol switch, only this process remembers the doubt.
+        let remembered = is_new_lineage || self.is_in_doubt && !is_changed;
+        let is_in_doubt =
+            ring.doubts_revocations().unwrap_or(remembered) && self.trusted != self.lineage;
+        std::mem::replace(&mut self.is_in_doubt, is_in_doubt) != is_in_doubt || is_changed
     }
 
-    /// The notice for [`Update::MaybeUndone`].
+    /// The notice while the revocations are in doubt.
     pub(super) fn undone_notice(&self) -> Notice {
-        let fact = "The cluster continues from a backup or a forced epoch, so tokens that were revoked \
-                    after that ring was saved may be valid again.";
-        Notice::new(REVOCATIONS_UNDONE, Severity::Note, fact).effect(still_revoked(&self.numbers)).remedy(
-            "Revoke any others again with `ringdove token revoke NUMBER`. This note ends with the next \
-             revocation or restart.",
-        )
-    }
-
-    /// The warning of a node that starts on an old copy of its data.
-    pub(super) fn restore_warning(&self) -> String {
-        format!(
-            "this node starts from an old copy of its data. Unless it rejoins a running cluster, tokens \
-             that were revoked after the copy was made are valid again: revoke them again with \
-             `ringdove token revoke NUMBER`. {}",
-            still_revoked(&self.numbers)
+        let fact = "All tokens are refused: the cluster continues from a backup or a forced epoch, and \
+                    lacks any revocation that came after that ring.";
+        Notice::new(REVOCATIONS_UNDONE, Severity::Bad, fact).effect(still_revoked(&self.numbers)).remedy(
+            "With the secret, revoke all others in one `ringdove token revoke NUMBER`. If there are none: \
+             `ringdove token confirm`.",
         )
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use async_channel::{Receiver, Sender};
 use ringdove_control::Notice;
 use ringdove_io::rt;
-use ringdove_io::security::{NodeSecurity, SecretId, Stream, Token, TokenError};
+use ringdove_io::security::{Grant, NodeSecurity, SecretId, Stream, Token, TokenError};
 use ringdove_protocol::ring::Ring;
 
 use super::access::{AUDIT_TARGET, Access};
@@ -21,7 +21,7 @@ use super::auth_failures::AuthFailureLog;
 #[cfg(feature = "http")]
 use super::credential_files::FileGauges;
 use super::credential_files::{CODES, CredentialFiles};
-use super::revocations::{REVOCATIONS_UNDONE, Revocations, Update};
+use super::revocations::{REVOCATIONS_UNDONE, Revocations};
 use crate::server::data::config::{NodeConfig, StartError};
 use crate::server::notices::Notices;
 
@@ -136,14 +136,26 @@ impl NodeSecrets {
         let Some(security) = self.current() else { return Ok(Access::Unrestricted) };
         let grant = security.check(&token, now_ms)?;
         if self.is_revoked(grant.number) {
-            return Err(TokenError::Revoked);
+            return Err(if self.doubts_revocations() {
+                TokenError::Unconfirmed
+            } else {
+                TokenError::Revoked
+            });
         }
         Ok(Access::Granted(Arc::new(grant), token.secret()))
     }
 
-    /// Whether the ring lists a token as revoked.
+    /// Whether a token is revoked, or may have been.
     pub(in crate::server) fn is_revoked(&self, number: u32) -> bool {
-        self.revoked.read().unwrap_or_else(PoisonError::into_inner).contains(number)
+        let is_listed =
+            || self.revoked.read().unwrap_or_else(PoisonError::into_inner).contains(number);
+        number != Grant::OF_SECRET && (is_listed() || self.doubts_revocations())
+    }
+
+    /// Whether revocations may be missing. That does not matter while callers need no token.
+    pub(in crate::server) fn doubts_revocations(&self) -> bool {
+        let is_in_doubt = self.revoked.read().unwrap_or_else(PoisonError::into_inner).is_in_doubt;
+        is_in_doubt && !self.accepts_plaintext()
     }
 
     /// Whether `secret` is one of the active secrets.
@@ -186,28 +198,19 @@ impl NodeSecrets {
 
     /// Adopts the revoked tokens that `ring` lists.
     pub(in crate::server) fn follow_ring(&self, ring: &Ring) {
-        let has_secret = self.current().is_some();
+        let needs_tokens = !self.accepts_plaintext();
         let mut revoked = self.revoked.write().unwrap_or_else(PoisonError::into_inner);
-        match revoked.update_from_ring(ring) {
-            Update::Same => return,
-            Update::MaybeUndone if has_secret => {
-                log_notice(&revoked.undone_notice());
-                self.notices.set(revoked.undone_notice());
-            }
-            Update::Changed | Update::MaybeUndone => self.notices.clear(REVOCATIONS_UNDONE, ""),
+        if !revoked.update_from_ring(ring) {
+            return;
+        }
+        if revoked.is_in_doubt && needs_tokens {
+            log_notice(&revoked.undone_notice());
+            self.notices.set(revoked.undone_notice());
+        } else {
+            self.notices.clear(REVOCATIONS_UNDONE, "");
         }
         drop(revoked);
         self.announce_change();
-    }
-
-    /// Logs which revocations may be lost, for a node that starts on an old copy of its data.
-    pub(in crate::server) fn warn_of_restore(&self) {
-        if self.current().is_some() {
-            log::warn!(
-                "{}",
-                self.revoked.read().unwrap_or_else(PoisonError::into_inner).restore_warning()
-            );
-        }
     }
 
     /// Fails once a connection between members that was opened under this secret, or without one, is

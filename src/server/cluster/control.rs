@@ -512,6 +512,9 @@ impl ControlLoop {
                     self.context.secrets.trust_lineage(&view.ring);
                 }
                 self.context.secrets.follow_ring(&view.ring);
+                if !self.context.secrets.doubts_revocations() {
+                    self.control.trust_revocations(&view.ring);
+                }
                 for driver in self.context.drivers.iter() {
                     driver.publish(view.clone());
                 }

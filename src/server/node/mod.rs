@@ -176,9 +176,6 @@ impl Node {
         if let Some(ring) = state.ring.as_ref().or(former.and_then(|it| it.ring.as_ref())) {
             secrets.follow_ring(ring);
         }
-        if is_restored || former.is_some_and(|it| !it.sure) {
-            secrets.warn_of_restore();
-        }
         let mut control = Control::new(control, state, rand::rng().random())?;
         control.set_hold_protocol(config.hold_protocol);
         // If a member has the name of a node that has left, it is the one that replaced that node.

@@ -189,14 +189,21 @@ fn as_root_the_advice_of_a_refusal_lets_another_user_read_the_secret() {
 }
 
 #[test]
-fn a_restore_says_which_revocations_it_may_have_undone() {
+fn after_a_restore_no_token_is_taken_until_the_revocations_are_confirmed() {
     let home = directory();
     let (home, secret) = (home.path(), ["--secret-file", "secret"]);
     into_file(&["secret", "new"], &home.join("secret"));
     let ask = |peer: &Peer, args: &[&str]| {
         run_in(home, &[args, &secret, &["--endpoint", &peer.addr]].concat()).with(0).out
     };
+    let token =
+        run_in(home, &[&["token", "new", "--role", "admin"][..], &secret].concat()).with(0).out;
+    let with_token = |peer: &Peer, args: &[&str]| {
+        let mut command = ringdove(&[args, &["--endpoint", &peer.addr]].concat());
+        Ended::of(command.env("RINGDOVE_TOKEN", token.trim()).output().expect("it runs"))
+    };
     let node = start_in(home, &secret);
+    with_token(&node, &["put", "k", "v"]).with(0);
     ask(&node, &["token", "revoke", "0000000a"]);
     run_in(home, &["backup", "backup", "--data", "n"]).with(0);
     ask(&node, &["token", "revoke", "0000000b"]);
@@ -210,15 +217,22 @@ fn a_restore_says_which_revocations_it_may_have_undone() {
         told.contains("revoked after 20") && told.contains("Still revoked: 0000000a."),
         "{told}"
     );
-    let node = start_in(home, &secret);
-    wait_for_log(
-        home,
-        "revoke them again with `ringdove token revoke NUMBER`. Still revoked: 0000000a.",
-    );
-    assert!(ask(&node, &["doctor", "-o", "json"]).contains("revocations-undone"));
-    ask(&node, &["token", "revoke", "0000000b"]);
+    let mut node = start_in(home, &secret);
+    wait_for_log(home, "Still revoked: 0000000a.");
+    // The doubt outlasts a restart, and a token that may be stolen cannot end it.
+    for _ in 0..2 {
+        assert!(ask(&node, &["doctor", "-o", "json"]).contains("revocations-undone"));
+        for args in [&["get", "k"][..], &["token", "confirm"]] {
+            let told = with_token(&node, args).err;
+            assert!(told.contains("takes no token until"), "{told}");
+        }
+        assert_eq!(node.stop(), 0);
+        node = start_in(home, &secret);
+    }
+    ask(&node, &["token", "confirm"]);
     let end = Instant::now() + TIMEOUT;
     while ask(&node, &["doctor", "-o", "json"]).contains("revocations-undone") {
         assert!(Instant::now() < end, "the note stays");
     }
+    assert_eq!(with_token(&node, &["get", "k"]).with(0).out, "v");
 }

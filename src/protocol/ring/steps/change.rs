@@ -69,7 +69,7 @@ pub enum RingChange {
     Rebalance,
     /// Whether joins wait for an operator to rebalance.
     Manual(bool),
-    /// These access tokens are no longer valid.
+    /// These access tokens are no longer valid, and the list of such tokens is complete.
     Revoke {
         /// The numbers of the tokens.
         tokens: Vec<u32>,
@@ -269,6 +269,7 @@ fn entries_of<'a>(
 }
 
 fn revoke(next: &mut Ring, tokens: &[u32], only: bool) -> Result<(), Refused> {
+    next.confirm_revocations();
     let revoked = &mut next.settings.revoked;
     if only {
         revoked.clear();
