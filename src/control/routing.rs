@@ -193,7 +193,7 @@ impl Control {
             {
                 Err(RingRequest::Change.refused(
                     "this would delete replicas, and leave fewer than three copies of each key",
-                    "confirm it by applying its plan, or with `ringdove apply --yes`",
+                    "confirm it by applying its plan, or with --yes",
                 ))
             }
             (Phase::Member(_), Ask::Apply { basis, set }) => {

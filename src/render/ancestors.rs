@@ -139,7 +139,8 @@ pub(crate) struct UnionJson {
 
 #[cfg(feature = "http")]
 impl UnionJson {
-    pub(crate) fn of(read: &ringdove_client::GetResponse) -> Self {
+    pub(crate) fn of(reply: ringdove_protocol::wire::GetReply) -> Self {
+        let read = ringdove_client::GetResponse::from(reply);
         let values = Vec::from_iter(read.values.iter().map(|(_, value)| value.bytes.clone()));
         let dots = read.values.iter().map(|(dot, _)| dot.to_string()).collect();
         UnionJson { dots, merge: union_of(&values, None).into() }

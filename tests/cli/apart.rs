@@ -52,10 +52,13 @@ fn clusters_of_one_are_told_apart_and_joined_with_all_their_data() {
     std::fs::rename(data("n2"), old).expect("moved away");
     let second = again(&data("n2"), &addrs[1], "n2", &seeds);
     wait("60s").with(0);
+    assert!(
+        second.run(&["import", old]).with(1).err.contains("cart: it exists with other contents")
+    );
     for _ in 0..2 {
         // A repeated import duplicates nothing.
-        let told = second.run(&["import", old]).with(0).out;
-        assert!(told.starts_with("2 values imported from "), "{told}");
+        let told = second.run(&["import", old, "--as-siblings", "-o", "json"]).with(0).json();
+        assert_eq!(told["imported"], 2, "{told}");
     }
     for peer in [&first, &second] {
         assert_eq!(values(peer, "cart"), ["tea of n1", "tea of n2"]);

@@ -47,7 +47,7 @@ fn policies_are_set_listed_and_removed() {
     let rows = "cache-*  one     all     1h30m  local\ncache-2  one     all     none   local\n";
     assert!(listed.contains(rows), "{listed}");
     run("bucket set pages --coordinator any").with(0);
-    assert!(run("bucket list").with(0).out.contains("none  coordinator any\n"));
+    assert!(run("bucket list").with(0).out.contains("none   coordinator any\n"));
     assert!(run("bucket unset pages").with(0).err.contains("set pages --coordinator any"));
     assert!(run("bucket unset cache-1").with(0).out.contains("nothing was changed"));
     assert_eq!(run("bucket unset cache-* -o json").with(0).json()["changed"], true);

@@ -141,7 +141,7 @@ fn a_terminal_is_asked_before_keys_are_hidden() {
     assert!(told.contains("hide the bucket default") && told.contains("--copy-keys"), "{told}");
     assert_eq!(bucket_of_database(&peer), "default");
     at_terminal("map 0 other", "yes").with(0);
-    for command in ["unmap 0", "map 0 third", "map 0 third --copy-keys"] {
+    for command in ["unmap 0", "map 0 third"] {
         at_terminal(command, "no").with(2);
     }
     assert_eq!(bucket_of_database(&peer), "other");

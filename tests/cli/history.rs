@@ -158,7 +158,7 @@ fn nothing_is_left_after_the_period_or_without_the_policy() {
     peer.eventually("history kept -o json", |it| {
         it.json()["versions"].as_array().map(Vec::len) == Some(1)
     });
-    assert!(peer.typed("bucket set default --available").with(2).err.contains("delete history"));
+    assert!(peer.typed("bucket set default --no-history").with(2).err.contains("delete history"));
     all(&peer, &["bucket unset default --yes"]);
     peer.eventually("status -o json", |it| it.json()["node_history_bytes"] == 0);
     assert_eq!(peer.typed("get kept").with(0).out, "b");
@@ -437,7 +437,7 @@ fn a_version_from_before_a_gap_in_the_history_is_no_ancestor() {
     // Without this node the old versions cannot be deleted.
     assert_eq!(three.peers[2].take().expect("it runs").stop(), 0);
     three.wait_until_rest_is_down();
-    three.at(0).typed("bucket set default --available --yes").with(0);
+    three.at(0).typed("bucket set default --no-history --yes").with(0);
     for peer in [0, 1] {
         three.at(peer).wait_while("history cart", |it| it.code == 0).with(7);
     }

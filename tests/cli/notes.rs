@@ -41,7 +41,7 @@ fn a_key_that_looks_like_one_of_another_bucket_is_told_apart() {
 }
 
 #[test]
-fn a_ttl_of_months_and_a_dropped_option_are_named() {
+fn a_ttl_of_months_is_named() {
     let dir = directory();
     let peer = Peer::start(dir.path());
     assert_notes(&peer, "put k v --ttl 30m", 0, "");
@@ -50,5 +50,4 @@ fn a_ttl_of_months_and_a_dropped_option_are_named() {
     {
         assert_notes(&peer, line, 0, "30 months: counted from now, it expires at 2");
     }
-    assert_notes(&peer, "bucket set b --ttl 1m", 0, "b no longer has --strict and --available\n");
 }

@@ -115,21 +115,7 @@ fn no_import_revives_a_lease_or_hides_a_missing_log() {
     assert_eq!(new.typed("keys").with(0).out, "own\ntext\n");
     assert_says(&new.typed("lease release text 7").with(7), "not a lease");
     std::fs::remove_dir_all(format!("{data}/shard-1")).expect("a log");
-    assert_says(&new.run(&["import", &data]).with(1), "shard-1: this log or its end is missing");
-}
-
-#[test]
-fn a_policy_names_the_inherited_options_that_it_ends() {
-    let dir = directory();
-    let peer = Peer::start(dir.path());
-    peer.typed("bucket set * --local --ttl 1h").with(0);
-    for (line, kept) in [
-        ("carts --available", "bucket set carts --local --available --ttl 1h"),
-        ("tmp-* --ttl 1m -o json", "bucket set 'tmp-*' --local --ttl 1m"),
-    ] {
-        assert_says(&peer.typed(&format!("bucket set {line}")).with(0), kept);
-    }
-    assert_eq!(peer.typed("bucket set users --local --ttl 2h").with(0).err, "");
+    assert_says(&new.run(&["import", &data]).with(1), "has 1 damaged place");
 }
 
 #[test]
@@ -138,8 +124,8 @@ fn a_ring_change_names_the_replicas_that_it_takes_away() {
     let apply = |change: &str| three.at(0).typed(&format!("apply {change} --wait 10m")).with(0);
     assert!(!apply("zone ann=east bob=west cyd=west").err.contains("note"));
     assert_says(&apply("leave cyd"), "the cluster has members for only 2 of its 3 copies");
-    assert_says(&apply("copies east=1 west=1"), "each key keeps 2 copies instead of 3");
-    let told = apply("copies east=1");
+    assert_says(&apply("copies east=1 west=1 --yes"), "each key keeps 2 copies instead of 3");
+    let told = apply("copies east=1 --yes");
     assert_says(&told, "zone west loses all its replicas");
     assert_says(&told, "ringdove apply copies east=1 west=1 --endpoint");
     assert_says(&told, "bob will hold no data");

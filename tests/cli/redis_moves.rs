@@ -116,13 +116,15 @@ fn keys_of_all_types_go_in_and_come_back_equal() {
         numbered(512, |it| format!(" {}", it % 7)),
     ));
     let before = source.ask("DEBUG DIGEST\nINFO persistence\n");
-    // What is there already is replaced, and the default TTL of a bucket does not apply.
+    // What is there already is replaced only on request, and the default TTL of a bucket does not apply.
     peer.typed("put hash other").with(0);
     peer.typed("bucket set default --ttl 1h").with(0);
     let import = |flags: &str| peer.typed(&format!("import {}{flags} -o json", source.url()));
-    for _ in 0..2 {
-        let all = import("").with(1);
-        assert_eq!((all.json()["ok"].as_u64(), named(&all)), (Some(6), vec!["unfit list".into()]));
+    assert_eq!(named(&import("").with(1)), ["different hash", "unfit list"]);
+    assert_eq!(peer.typed("get hash").with(0).out, "other");
+    for (flags, count) in [(" --replace", "ok"), ("", "unchanged")] {
+        let all = import(flags).with(1);
+        assert_eq!((all.json()[count].as_u64(), named(&all)), (Some(6), vec!["unfit list".into()]));
         import("/5 --bucket serial:db256").with(0);
     }
     for flags in ["/0", "/3", "/5 --bucket serial:db256"] {
@@ -191,7 +193,8 @@ fn verify_names_each_kind_of_difference_and_skip_existing_keeps_it() {
         named(&import(" --verify").with(1)),
         different("field gone list size ttl type value")
     );
-    import("").with(0);
+    assert_eq!(named(&import("").with(1)), different("field list size ttl type value"));
+    import(" --replace").with(0);
     assert_eq!(named(&import(" --verify").with(1)), different("gone"));
 }
 
@@ -255,7 +258,7 @@ fn a_part_of_a_collection_does_not_pass_for_all_of_it() {
     assert_eq!(named(&repeated.with(1)), ["different large"]);
 
     let url = deleting_proxy(source.addr).unwrap();
-    assert_eq!(peer.typed(&format!("import {url} -o json")).with(0).json()["expired"], 1);
+    assert_eq!(peer.typed(&format!("import {url} --replace -o json")).with(0).json()["expired"], 1);
     assert_eq!(peer.typed("keys").with(0).out, "");
 }
 
@@ -561,6 +564,6 @@ fn an_import_follows_the_mapped_databases() {
     let mut events = String::new();
     subscriber.read_to_string(&mut events).expect("the node closes the connection");
     assert!(events.contains(":sadd") && !events.contains(":persist"), "{events}");
-    peer.run(&["bucket", "map", "1", "serial:apps"]).with(0);
+    peer.run(&["bucket", "map", "1", "serial:apps", "--yes"]).with(0);
     assert!(peer.run(&["import", &source.url()]).with(2).err.contains("would be mixed"));
 }

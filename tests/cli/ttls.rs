@@ -46,9 +46,10 @@ fn loads_keep_deadlines_and_count_what_has_expired() {
         ),
     ]
     .concat();
-    for (load, before) in
-        [(&["put", "--lines", "-"][..], &[][..]), (&["import", "-"], &["before never"])]
-    {
+    for (load, before) in [
+        (&["put", "--lines", "-"][..], &[][..]),
+        (&["import", "-", "--as-siblings"], &["before never"]),
+    ] {
         let dir = directory();
         let peer = Peer::start(dir.path());
         peer.run(&["put", "mixed", "before"]).with(0);

@@ -147,7 +147,7 @@ fn writes_with_large_replies_wait_while_earlier_replies_are_unread() {
 #[ignore = "of the largest sizes"]
 fn pops_of_large_elements_wait_while_earlier_replies_are_unread() {
     take_values_without_reading("serial:db256", "RPUSH #", &["LPOP #"]);
-    take_values_without_reading("tagged:jobs", "RPUSH #", &["MULTI", "LPOP #", "INCR n#", "EXEC"]);
+    take_values_without_reading("tagged:db512", "RPUSH #", &["MULTI", "LPOP #", "INCR n#", "EXEC"]);
 }
 
 #[test]

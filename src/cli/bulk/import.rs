@@ -48,8 +48,10 @@ impl Worker {
             (outcome, presence) = self.replace(key, &entry, terms, done).await;
         } else if matches!(outcome, LineOutcome::Skipped) && existing == Existing::Report {
             self.values.failed.add(entry.values.len().max(1));
+            // The problems of lines without numbers get their keys anyway.
+            let subject = if self.named { "it".to_owned() } else { key.to_string() };
             outcome = LineOutcome::Failed(format!(
-                "{key} exists with other contents, so {LEFT_ALONE}, and --as-siblings adds to it"
+                "{subject} exists with other contents, so {LEFT_ALONE}, and --as-siblings adds to it"
             ));
         }
         if let Some(piece) = piece {

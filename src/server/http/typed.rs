@@ -3,7 +3,6 @@
 //! Invariant: commands that write are sent once.
 
 use bytes::Bytes;
-use ringdove_client::GetResponse;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{
     Consistency, Explanation, Get, HistoryResult, Read, Request, Response, Results,
@@ -87,8 +86,7 @@ async fn union(context: &RequestContext, key: &Key, timeout_ms: u32) -> Option<U
     let get = Get { key, floor: Bytes::new(), level, timeout_ms, forwarded: false };
     let read = Request::Get(Read::from(get).with_options(chosen.options()));
     let Ok(Response::GetReply(reply)) = ask(context, read).await else { return None };
-    let read = GetResponse::from(reply);
-    let bytes: usize = read.values.iter().map(|(_, value)| value.bytes.len()).sum();
-    (read.is_conflict() && read.omitted == 0 && bytes <= UNION_BYTES_MAX)
-        .then(|| UnionJson::of(&read))
+    let bytes: usize = reply.values.iter().map(|(_, value)| value.bytes.len()).sum();
+    let is_wanted = reply.values.len() > 1 && reply.omitted == 0 && bytes <= UNION_BYTES_MAX;
+    is_wanted.then(|| UnionJson::of(reply))
 }

@@ -117,7 +117,7 @@ fn an_import_replaces_nothing() {
             "1 member has other contents",
         ),
     ] {
-        let (code, told) = import(&peer, &line.to_string(), &[]);
+        let (code, told) = import(&peer, &line.to_string(), &["--as-siblings"]);
         assert!(code == 1 && told["problems"].to_string().contains(why), "{line}: {told}");
         let (code, told) = import(&peer, &line.to_string(), &["--skip-existing"]);
         assert_eq!((code, &told["skipped"]), (0, &1.into()), "{line}: {told}");
@@ -184,7 +184,7 @@ fn a_key_with_several_types_is_listed_and_copied_with_all_of_them() {
     // An interrupted import is completed, and a repeated one changes nothing.
     let (code, told) = import(&peer, &lines[..4].concat(), &[]);
     assert_eq!((code, &told["incomplete"]), (1, &1.into()), "{told}");
-    for flags in [&[][..], &["--skip-existing"], &[]] {
+    for flags in [&["--as-siblings"][..], &["--skip-existing"], &[]] {
         let (code, told) = import(&peer, &lines.concat(), flags);
         assert_eq!((code, &told["imported"]), (0, &lines.len().into()), "{told}");
     }

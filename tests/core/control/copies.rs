@@ -343,7 +343,11 @@ fn a_forced_ring_without_any_zone_with_copies_can_be_given_copies_again() {
     ask(&mut net, 3, Ask::Force { left }).expect("forced");
     assert!(ring(&net, 3).placement.next_zones.is_empty(), "n1 is no member");
     change(&mut net, 3, &[ProposedChange::Resume]).expect("decided");
-    apply(&mut net, 3, "west=2");
+    let refused = ask(&mut net, 3, request("west=2")).expect_err("it is not confirmed");
+    assert!(refused.contains("fewer than three copies"), "{refused}");
+    let set = copies("west=2").into();
+    let basis = net.machine(3).plan_shown(&[ProposedChange::Rebalance]).expect("a plan").basis;
+    ask(&mut net, 3, Ask::Apply { basis, set }).expect("decided");
     finish(&mut net, 3);
     assert_copies(ring(&net, 3), "west=2");
     let detached = net.nodes[3].disk.clone().detached(0, &mut net.rng.0);

@@ -86,6 +86,8 @@ fn a_policy_reports_its_buckets_under_their_databases_or_names() {
         "SET a 2",
         "SET a 3",
         "DEL a",
+        // This waits for the commands before it.
+        "SELECT 0",
         "RD.SET b 1 BUCKET cart-eu",
     ]);
     let set = "__keyevent@3__:set a";

@@ -81,7 +81,7 @@ pub(super) fn grant(next: &mut Ring, change: &SettingChange) -> Result<(), Refus
             if !dropped.is_empty() {
                 return refused(
                     format!("the new policy of {pattern} would drop {}", dropped.join(", ")),
-                    "name the fields to change, with `ringdove bucket set` of this release or `Client::edit_policy`",
+                    "name the fields to change, with the command of this release or `Client::edit_policy`",
                 );
             }
             set_policy(next, pattern, Some(*policy), false)?;
@@ -95,7 +95,7 @@ pub(super) fn grant(next: &mut Ring, change: &SettingChange) -> Result<(), Refus
             if !is_confirmed && next.policies.redis().bucket_of(*database) != before {
                 return refused(
                     format!("this would hide the keys of database {database} from its clients"),
-                    "use `ringdove bucket map` of this release, which looks for such keys",
+                    "use the command of this release, which looks for such keys",
                 );
             }
         }

@@ -202,7 +202,7 @@ pub fn levels(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let only_weakens = || {
         Reply::error(
             "RD.LEVEL can only weaken a connection, because a reconnect would undo it; use the level \
-             ONE or DEFAULT, and set others with `ringdove bucket set`",
+             ONE or DEFAULT, and set others in the bucket's policy",
         )
     };
     let weakest = |value: &Bytes| match level(value) {
