@@ -173,7 +173,7 @@ fn check_data(node: &NodeFacts<'_>) -> Result<(), String> {
     match node.shards.iter().flatten().map(|shard| shard.recovering_slots).sum() {
         0_u64 => Ok(()),
         slots => {
-            Err(format!("this node has lost data, and is catching up in {slots} of its slots"))
+            Err(format!("this node may have lost data, and is catching up in {slots} of its slots"))
         }
     }
 }

@@ -107,6 +107,38 @@ fn a_node_that_learns_of_its_rollback_takes_a_new_id_at_its_next_start() {
     assert!(number_of(&cluster, 2, "n2") > before);
 }
 
+/// All nodes are restarted as after a reboot, so none remembers that n2 had more.
+#[test]
+fn an_undetected_old_copy_counts_for_no_read_before_it_has_compared() {
+    let mut cluster = Cluster::start(&[1, 2, 1]);
+    put(&cluster.client(0), "k", "old", Level::All);
+    cluster.kill(2);
+    cluster.copy("n2", "backup");
+    cluster.start_node(2);
+    cluster.wait_until_whole();
+    cluster.kill(1);
+    cluster.wait_for_up(0, 2);
+    put(&cluster.client(0), "k", "new", Level::Quorum);
+    [0, 2].into_iter().for_each(|node| cluster.kill(node));
+    fs::remove_dir_all(cluster.directory.path().join("n2")).unwrap();
+    cluster.copy("backup", "n2");
+    let pages = tempfile::tempdir().unwrap();
+    for node in 0..3 {
+        let config = NodeConfig { pages: Some(pages.path().to_owned()), ..cluster.config(node) };
+        cluster.start_node_as(node, &config);
+    }
+    for node in [1, 2] {
+        let read = || get(&cluster.client(node), "k", Level::Quorum).map_err(|it| it.to_string());
+        assert_eq!(values(&crate::eventually("the replicas count", read)), ["new", "old"]);
+    }
+
+    // A replica that is down is not waited for.
+    [0, 2].into_iter().for_each(|node| cluster.kill(node));
+    cluster.start_node(2);
+    let read = || get(&cluster.client(2), "k", Level::Quorum).map_err(|it| it.to_string());
+    assert_eq!(values(&crate::eventually("two replicas count", read)), ["new", "old"]);
+}
+
 /// A copy from when the node had only asked to join lacks the votes that it has cast since, even if
 /// no data was written.
 #[test]

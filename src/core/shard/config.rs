@@ -19,6 +19,8 @@ pub struct ShardConfig {
     /// process writes. They are drawn anew at each start, unless the node can prove that it has
     /// lost no write.
     pub actor_nonce: u64,
+    /// Whether the node was a member before, and cannot prove that its disk has lost no write since.
+    pub may_be_old_copy: bool,
     /// The seed of the shard's random numbers. It is mixed with `actor_nonce`.
     pub seed: u64,
 
@@ -164,6 +166,7 @@ impl Default for ShardConfig {
             shard: 0,
             shards: 1,
             actor_nonce: 0,
+            may_be_old_copy: false,
             seed: 0,
             timeout_default: Duration::from_secs(5),
             timeout_max: Duration::from_secs(60),

@@ -188,7 +188,9 @@ impl Node {
         let ends = log_ends(&prepared);
         let parameters =
             StartParameters { id, member: was_member, pages_named: config.pages.is_some() };
+        let last_actor_nonce = directory.last_actor_nonce();
         let (actor_nonce, restore_file) = directory.begin(restore_file, &ends, parameters)?;
+        let may_be_old_copy = was_member && last_actor_nonce != Some(actor_nonce);
         let directory = Arc::new(directory);
         report_unchecked_backup(&directory, &notices);
         let kept_logs = report_kept(&directory, notices.clone());
@@ -247,7 +249,8 @@ impl Node {
             Report::DiskWasSlow => mailbox.disk_was_slow(),
             Report::Delayed(cause, delay) => mailbox.delayed(cause, delay),
         })?;
-        let start = DriverStart { actor_nonce, restore_file, is_return: was_member };
+        let start =
+            DriverStart { actor_nonce, restore_file, is_return: was_member, may_be_old_copy };
         let drivers = spawn_drivers(&context, start, &config, prepared, &failing)?;
         let control_loop = ControlLoop {
             control,

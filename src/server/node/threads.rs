@@ -46,12 +46,14 @@ pub(super) struct DriverStart {
     pub(super) restore_file: Option<RestoreFile>,
     /// Whether the node was a member before, so that other members have coordinated its keys meanwhile.
     pub(super) is_return: bool,
+    /// See [`ShardConfig::may_be_old_copy`].
+    pub(super) may_be_old_copy: bool,
 }
 
 /// Starts the drivers' threads.
 pub(super) fn spawn_drivers(
     context: &Arc<NodeContext>,
-    DriverStart { actor_nonce, restore_file, is_return }: DriverStart,
+    DriverStart { actor_nonce, restore_file, is_return, may_be_old_copy }: DriverStart,
     config: &NodeConfig,
     prepared: Vec<PreparedDriver>,
     failing: &async_channel::Sender<String>,
@@ -90,6 +92,7 @@ pub(super) fn spawn_drivers(
             shard: number,
             shards: context.shards,
             actor_nonce,
+            may_be_old_copy,
             seed: rand::rng().random(),
             requests_max: config.limits.requests,
             request_bytes_max: context.memory.request_bytes_max,

@@ -328,6 +328,7 @@ impl Node {
                 shard: index as u16,
                 shards,
                 actor_nonce: actor_nonce.actor_nonce(),
+                may_be_old_copy: last.is_some_and(|it| it != actor_nonce.actor_nonce()),
                 seed,
                 ..start.config.clone()
             };

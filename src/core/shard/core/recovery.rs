@@ -18,6 +18,8 @@ pub(in crate::shard) struct Recovery {
     /// reset since. Other replicas may have folded these actors without them (`slot_reset`).
     pub(in crate::shard) with_retired_dots: BTreeSet<Slot>,
     pub(in crate::shard) new_epoch: NewEpoch,
+    /// While `slots` catch up only as a precaution: until when they wait for members that seem down.
+    pub(in crate::shard) precaution_listens_until: Option<std::time::Duration>,
 }
 
 /// Whether a shard needs a new epoch for its partitions before it votes in serial operations.
@@ -58,6 +60,9 @@ impl Recovery {
         classes: u16,
     ) -> BTreeSet<MemberNumber> {
         let mut missed = BTreeSet::new();
+        if self.precaution_listens_until.is_some() {
+            return missed;
+        }
         for (slot, copied_from) in
             self.slots.iter().filter(|(slot, _)| slot.shard(classes) == class)
         {

@@ -14,9 +14,11 @@ use crate::shard::Shard;
 impl Shard {
     /// Starts a round of anti-entropy if one is due.
     pub(in crate::shard) fn anti_entropy_tick(&mut self) {
-        if !self.anti_entropy.take_due_round(&mut self.core, &self.outgoing)
-            || self.core.store.poisoned().is_some()
-        {
+        if !self.anti_entropy.take_due_round(&mut self.core, &self.outgoing) {
+            return;
+        }
+        self.core.update_precaution();
+        if self.core.store.poisoned().is_some() {
             return;
         }
         let Some(view) = self.core.view.clone() else { return };
@@ -32,7 +34,8 @@ impl Shard {
         let awaited = self.anti_entropy.next_transition_peer(&waited_for);
         let ordinary = if awaited.is_none() { self.begin_ordinary_round(&view) } else { None };
         let in_turn = awaited.or(ordinary).filter(|peer| !must_rest(self, *peer));
-        let sources = self.core.pending_sources(&view, |_| true);
+        let sources =
+            &self.core.pending_sources(&view, |_| true) | &self.core.uncompared_peers(&view);
         let mut others = self.peers_out_of_turn(&view, waited_for);
         others.retain(|peer| Some(*peer) != in_turn);
         for peer in in_turn.into_iter().chain(others) {

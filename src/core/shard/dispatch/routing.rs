@@ -346,6 +346,9 @@ impl Shard {
         let before = self.core.view.replace(view.clone());
         self.core.check_for_rollback(&view, before.as_ref());
         self.core.start_recovery_if_needed();
+        if before.is_none() {
+            self.core.start_precaution(&view);
+        }
         if before.as_ref().is_some_and(|before| before.memory_rollbacks < view.memory_rollbacks) {
             self.discard_recent_dots(&view);
         }

@@ -17,6 +17,7 @@ mod durability;
 mod fast_path;
 mod headroom;
 mod kept_ttl;
+mod precaution;
 mod recovery;
 mod turns;
 mod unreadable;

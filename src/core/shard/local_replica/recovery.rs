@@ -52,7 +52,7 @@ impl Core {
     pub(in crate::shard) fn is_recovering_partition(&self, ring: &Ring, index: usize) -> bool {
         let first = ring.partitions[index].first;
         let next = self.recovery.slots.range(first..).next();
-        next.is_some_and(|(slot, _)| ring.partition_index(*slot) == index)
+        next.is_some_and(|(slot, _)| ring.partition_index(*slot) == index) && !self.is_precaution()
             || self.awaits_new_epoch()
     }
 
@@ -81,7 +81,7 @@ impl Core {
     /// Makes all slots catch up.
     pub(in crate::shard) fn start_recovery(&mut self) {
         let Some(view) = self.view.clone() else { return };
-        self.recovery.begun = true;
+        (self.recovery.begun, self.recovery.precaution_listens_until) = (true, None);
         self.store
             .occupied()
             .collect::<Vec<_>>()
@@ -113,7 +113,7 @@ impl Core {
 
     /// Records in the log whether the recovery goes on, so that a restart does not end it early.
     pub(super) fn mark_recovery(&mut self) {
-        let goes_on = self.is_recovering() || self.awaits_new_epoch();
+        let goes_on = self.is_recovering() && !self.is_precaution() || self.awaits_new_epoch();
         if goes_on != self.store.recovering() {
             self.store.stage_recovering(goes_on);
             self.staged();
@@ -123,8 +123,8 @@ impl Core {
     /// Adapts the recovery to a new view. A slot is finished if this node no longer holds it, or if
     /// the members that it was copied from now suffice.
     pub(in crate::shard) fn update_recovery(&mut self, view: &View) {
-        if !self.is_recovering() {
-            return;
+        if !self.is_recovering() || self.is_precaution() {
+            return self.update_precaution();
         }
         let mut has_lost = false;
         self.recovery.slots.retain(|slot, copied_from| {
@@ -186,6 +186,12 @@ impl Core {
         let settles = partition.settling().is_some_and(|(settling, _)| settling == with);
         copied_from.insert(with, !recovers && !settles);
         let is_done = has_caught_up(view, slot, copied_from);
+        if self.recovery.precaution_listens_until.is_some() {
+            if is_done {
+                self.recovery.slots.remove(&slot);
+            }
+            return;
+        }
         // A replica with a newer ring may have lost data too, and vote only under a newer epoch.
         if epoch > view.ring.epoch || is_done && !has_lost_nothing(view, slot, copied_from) {
             self.need_new_epoch();

@@ -155,6 +155,8 @@ impl OutgoingSlots {
         view: &View,
     ) -> BTreeSet<MemberNumber> {
         let mut peers = core.pending_sources(view, |_| true);
+        // Reads wait for these comparisons, so they are as urgent.
+        peers.extend(core.uncompared_peers(view));
         for (slot, outgoing) in &self.slots {
             let partition = view.ring.partition(*slot);
             let waits = partition.former.contains(&view.me) && !partition.keeps_old_copies();
