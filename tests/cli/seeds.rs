@@ -137,14 +137,23 @@ fn a_wiped_node_without_seeds_is_not_ready_and_serves_no_keys() {
         std::io::read_to_string(stream).expect("text")
     });
     first.run(&["status", "--check"]).with(8);
-    // It would answer that no key exists, also once its cluster has stopped calling it.
+    // It would answer that no key exists, also after a restart, when its cluster has stopped calling it.
     drop(second);
+    assert_eq!(first.stop(), 0);
+    let first = start(home.path(), "ann", addr, &[]);
     for line in ["get k", "put k v", "counter add n", "keys", "siblings list"] {
-        let told = first.typed(line).with(6).err;
+        // The command asks again for as long as its timeout allows.
+        let told = first.typed(&format!("{line} --timeout 200ms")).with(6).err;
         assert!(told.contains("in the place of a member"), "{line}: {told}");
     }
     let replies = super::silent::redis_replies(&first, ["GET k".to_owned()].into_iter());
     assert!(replies[0].contains("in the place of a member"), "{replies:?}");
+
+    // At another address it is a cluster like any other.
+    assert_eq!(first.stop(), 0);
+    let elsewhere = start(home.path(), "ann", free_addr(), &[]);
+    elsewhere.says("serving cluster ");
+    elsewhere.typed("put k v").with(0);
 }
 
 #[test]

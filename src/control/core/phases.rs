@@ -155,6 +155,9 @@ impl Core {
         let mut members =
             Membership::new((**ring).clone(), moved, voice, seed, self.me.now, &mut self.effects);
         members.timeout_factor = self.me.timeout_factor;
+        if self.me.state.misplaced_at == Some(self.me.config.advertise) {
+            members.note_misplaced();
+        }
         self.phase = Phase::Member(Box::new(members));
     }
 }

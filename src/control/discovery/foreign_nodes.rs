@@ -155,6 +155,11 @@ impl ForeignNodes {
             && members.others.is_empty()
         {
             members.note_misplaced();
+            // The other cluster may be down when this node starts again.
+            let here = Some(core.me.config.advertise);
+            if std::mem::replace(&mut core.me.state.misplaced_at, here) != here {
+                core.persist(false);
+            }
         }
         self.seen.retain(|_, seen| now <= seen.at + REPORT_TIME);
         // Only some of a member's hellos show that it misses this node.

@@ -186,6 +186,10 @@ pub struct ControlState {
     /// The time that this node used. Not serialized until most members have agreed on one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<SavedTime>,
+    /// The address at which this node has found itself in the place of a member of another cluster.
+    /// It serves no keys there. Not serialized if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub misplaced_at: Option<SocketAddr>,
 }
 
 /// What a node remembers of earlier IDs.
@@ -286,6 +290,7 @@ impl ControlState {
             protocol: 0,
             cluster_name: String::new(),
             is_filling: false,
+            misplaced_at: None,
             time: None,
         }
     }

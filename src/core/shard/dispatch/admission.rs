@@ -45,7 +45,7 @@ impl Shard {
             return Err(FailureReason::other(
                 FailureCode::NotReady,
                 "this node is a cluster of its own, in the place of a member of another, and has probably lost its \
-                 data directory; nothing was done; start it on that directory, or see `ringdove doctor`",
+                 data directory; nothing was done; start it on that directory, or on an empty one with --seeds",
             ));
         }
         Ok(())
