@@ -9,7 +9,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use rand::{Rng, RngExt};
 use ringdove_protocol::causality::RetiredActors;
 use ringdove_protocol::ring::{
-    ClusterId, Epoch, Member, MemberNumber, PROTOCOL_MIN, Ring, SLOTS, Settings, found,
+    ClusterId, Epoch, Member, MemberNumber, PROTOCOL_MAX, PROTOCOL_MIN, Ring, SLOTS, Settings,
+    found,
 };
 
 use crate::register::highest;
@@ -47,8 +48,8 @@ impl ControlState {
             ring.dead = old.dead.clone();
             // Like a cluster that is restored as a whole, it lacks the later revocations of tokens.
             ring.lineage = 1;
-            // The previous release can open the copy if it could open the original.
-            ring.protocol = old.protocol.max(PROTOCOL_MIN);
+            // Only the newest protocol refuses tokens until their revocations are confirmed.
+            ring.protocol = PROTOCOL_MAX;
             ring.policies = old.policies.for_backup_from(backup_ms);
         }
         state.ring = Some(ring);
