@@ -92,8 +92,11 @@ fn a_ttl_that_does_not_travel_is_reported() {
     let read = peer.fed(&["get", "--lines", "-"], b"a\nb\nc\n").with(0);
     assert!(read.err.contains("2 values expire, but these lines have no TTLs"), "{}", read.err);
     let other = line("b", &[("2", LAST)]);
-    let imported = peer.fed(&["import", "-"], other.as_bytes()).with(0);
+    let refused = peer.fed(&["import", "-"], other.as_bytes()).with(1);
+    assert!(refused.err.contains("exists with other contents"), "{}", refused.err);
+    let imported = peer.fed(&["import", "-", "--as-siblings"], other.as_bytes()).with(0);
     assert!(imported.err.contains("had 1 value with another expiry"), "{}", imported.err);
+    assert_eq!(values(&peer, "b"), ["2 2201-06-15"]);
     let put = peer.fed(&["put", "--lines", "-", "--ttl", "1h"], other.as_bytes()).with(0);
     assert!(put.err.contains("--ttl replaced the expiry"), "{}", put.err);
 }

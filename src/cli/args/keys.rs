@@ -202,7 +202,7 @@ pub(crate) struct ImportArgs {
     /// Replace the keys that exist with other contents
     #[arg(long, group = "existing")]
     pub replace: bool,
-    /// Add to the keys that exist: values become siblings, and collections get the members that they lack
+    /// With a file or a backup: add to the keys that exist. Values become siblings, and collections get the members that they lack
     #[arg(long, group = "existing")]
     pub as_siblings: bool,
     /// With a damaged backup: import what is readable; keys may be missing or have an older state

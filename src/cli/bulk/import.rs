@@ -25,6 +25,11 @@ use crate::cli::typed::import::{KeyOrigin, LEFT_ALONE, MAY_EXIST, Presence};
 use crate::cli::typed::run;
 
 impl Worker {
+    /// How the problem of a line refers to its key. Lines without numbers are named by their keys anyway.
+    fn subject(&self, key: &Key) -> String {
+        if self.named { "it".to_owned() } else { key.to_string() }
+    }
+
     /// Imports the line with this number, and records its part in a key of several lines.
     pub(super) async fn import(
         &self,
@@ -48,8 +53,7 @@ impl Worker {
             (outcome, presence) = self.replace(key, &entry, terms, done).await;
         } else if matches!(outcome, LineOutcome::Skipped) && existing == Existing::Report {
             self.values.failed.add(entry.values.len().max(1));
-            // The problems of lines without numbers get their keys anyway.
-            let subject = if self.named { "it".to_owned() } else { key.to_string() };
+            let subject = self.subject(key);
             outcome = LineOutcome::Failed(format!(
                 "{subject} exists with other contents, so {LEFT_ALONE}, and --as-siblings adds to it"
             ));
@@ -140,7 +144,8 @@ impl Worker {
                 return LineOutcome::Skipped;
             }
             self.values.failed.add(live.len());
-            LineOutcome::Failed(format!("it is a {noun} in the cluster; {CONTRADICTED}"))
+            let subject = self.subject(key);
+            LineOutcome::Failed(format!("{subject} is a {noun} in the cluster; {CONTRADICTED}"))
         };
         let got = match self.read(key, reading, done).await {
             LineOutcome::Collection(_) if beside => None,
@@ -170,7 +175,17 @@ impl Worker {
             return LineOutcome::Failed(MAY_EXIST.to_owned());
         }
         // A sibling that the key lacks has probably been removed, when its conflict was resolved.
-        if origin.is_kept() && (others || has_omitted || twins.contains(&None)) {
+        let is_same_expiry = |index: usize, twin: usize| {
+            match (entry.expiry(index), there[twin].meta.expires_at()) {
+                // A TTL gives another deadline at each import.
+                (Some(Expiry::After(_)), theirs) => theirs.is_some(),
+                (ours, theirs) => is_same_deadline(ours.map(Expiry::deadline), theirs),
+            }
+        };
+        let is_equal = |(&index, twin): (&usize, &Option<usize>)| {
+            twin.is_some_and(|twin| is_same_expiry(index, twin))
+        };
+        if origin.is_kept() && (others || has_omitted || !live.iter().zip(&twins).all(is_equal)) {
             return LineOutcome::Skipped;
         }
         let (mut how, mut expired) = (LineOutcome::Unchanged, entry.values.len() - live.len());
@@ -182,9 +197,7 @@ impl Worker {
                 missing.push(index);
                 continue;
             };
-            let ours = entry.expiry(index).map(Expiry::deadline);
-            let same = is_same_deadline(ours, there[twin].meta.expires_at());
-            self.ttls.differing.add(usize::from(!same));
+            self.ttls.differing.add(usize::from(!is_same_expiry(index, twin)));
             self.values.imported.add(1);
         }
         for (sent, &index) in missing.iter().enumerate() {

@@ -41,7 +41,9 @@ impl Worker {
             Outcome::MayExist => (&self.values.failed, LineOutcome::Failed(MAY_EXIST.to_owned())),
             Outcome::Expired => (&self.values.expired, LineOutcome::Expired),
             Outcome::Contradicted(why) => {
-                (&self.values.failed, LineOutcome::Failed(format!("{key}: {why}; {CONTRADICTED}")))
+                // Lines without numbers are named by their keys anyway.
+                let prefix = if self.named { String::new() } else { format!("{key}: ") };
+                (&self.values.failed, LineOutcome::Failed(format!("{prefix}{why}; {CONTRADICTED}")))
             }
             Outcome::Unchanged => (&self.values.imported, LineOutcome::Unchanged),
             Outcome::Written => (&self.values.imported, LineOutcome::Written),

@@ -172,7 +172,9 @@ impl Import<'_> {
             if self.origin.is_kept() && (differs || members.len() < part.len()) {
                 return Ok(Outcome::Skipped);
             }
-            if self.origin.is_kept() && about.is_some_and(|it| self.has_more(&it)) {
+            if self.origin.is_kept()
+                && about.is_some_and(|it| self.has_more(&it) || self.expires_otherwise(&it))
+            {
                 report.presence = Presence::Whole;
                 return Ok(Outcome::Skipped);
             }
@@ -180,8 +182,7 @@ impl Import<'_> {
                 let why = if differs { "has other elements" } else { "lacks the earlier elements" };
                 return Ok(Outcome::Contradicted(format!("it {why} in the cluster")));
             }
-            report.has_other_deadline |=
-                about.is_some_and(|it| !is_same_deadline(self.value.expires_at, it.expires_at));
+            report.has_other_deadline |= about.is_some_and(|it| self.expires_otherwise(&it));
             let missing = part.iter().skip(members.len()).map(|(_, it)| it.clone().into_bytes());
             let elements = Vec::from_iter(missing);
             if !elements.is_empty() {
@@ -217,13 +218,15 @@ impl Import<'_> {
         let (missing, differing) = self.compare(report).await?;
         let is_complete = missing.is_empty() && differing == 0;
         report.presence = Presence::Whole;
-        if self.origin.is_kept() && (!is_complete || self.has_more(&about)) {
+        if self.origin.is_kept()
+            && (!is_complete || self.has_more(&about) || self.expires_otherwise(&about))
+        {
             if !missing.is_empty() {
                 report.presence = Presence::Partial;
             }
             return Ok(Outcome::Skipped);
         }
-        report.has_other_deadline = !is_same_deadline(self.value.expires_at, about.expires_at);
+        report.has_other_deadline = self.expires_otherwise(&about);
         if self.value.is_counter() && !missing.is_empty() {
             // It has been deleted since it was described.
             self.create(false, report).await?;
@@ -241,6 +244,11 @@ impl Import<'_> {
                 count(differing as u64, "member has", "members have")
             )),
         })
+    }
+
+    /// Whether the key has another deadline than the value.
+    fn expires_otherwise(&self, about: &Description) -> bool {
+        !is_same_deadline(self.value.expires_at, about.expires_at)
     }
 
     /// Whether the key is such a collection, and has more members than the value.
@@ -271,7 +279,7 @@ impl Import<'_> {
         if !is_same_deadline(later(self.value.expires_at, about.expires_at), about.expires_at) {
             return self.create(true, report).await;
         }
-        report.has_other_deadline = !is_same_deadline(self.value.expires_at, about.expires_at);
+        report.has_other_deadline = self.expires_otherwise(about);
         self.put(parts(&self.value.members).collect(), report).await
     }
 

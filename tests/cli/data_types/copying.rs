@@ -108,8 +108,8 @@ fn an_import_replaces_nothing() {
     let before = exported(&peer);
     for (line, why) in [
         (json!({"key": "c", "data_type": "counter", "value": "6"}), "it has another value"),
-        (json!({"key": "c", "value": "6"}), "it is a counter"),
-        (json!({"key": "s", "value": "6"}), "it is a set"),
+        (json!({"key": "c", "value": "6"}), "c is a counter"),
+        (json!({"key": "s", "value": "6"}), "s is a set"),
         (json!({"key": "s", "data_type": "counter", "value": "6"}), "it is not a counter"),
         (json!({"key": "m", "data_type": "set", "members": [{"member": "f"}]}), "it is not a set"),
         (
@@ -131,7 +131,7 @@ fn an_import_replaces_nothing() {
     assert_eq!(import(&peer, &old.to_string(), &[]).1["expired"], 1);
     assert_eq!(exported(&peer), before);
 
-    assert_eq!(import(&peer, &more, &[]).0, 0);
+    assert_eq!(import(&peer, &more, &["--as-siblings"]).0, 0);
     assert_eq!(ok(&peer, "set list s"), "a\nb\nc\n");
 }
 
