@@ -34,7 +34,9 @@ impl Three {
         let seeds = self.addrs.join(",");
         let listen = &self.addrs[peer];
         let args = ["start", "--name", name, "--listen", listen, "--seeds", &seeds, "--data", data];
-        Peer::listening(&args)
+        // With its restore-detection file, a node that is started again continues as it was.
+        let pages = self.dir.path().to_str().expect("a path in UTF-8");
+        Peer::listening(&[&args[..], &["--pages", pages]].concat())
     }
 
     /// Starts a stopped node again.

@@ -122,11 +122,11 @@ fn an_undetected_old_copy_counts_for_no_read_before_it_has_compared() {
     [0, 2].into_iter().for_each(|node| cluster.kill(node));
     fs::remove_dir_all(cluster.directory.path().join("n2")).unwrap();
     cluster.copy("backup", "n2");
-    let pages = tempfile::tempdir().unwrap();
-    for node in 0..3 {
-        let config = NodeConfig { pages: Some(pages.path().to_owned()), ..cluster.config(node) };
-        cluster.start_node_as(node, &config);
-    }
+    let reboot = |cluster: &mut Cluster, node| {
+        let pages = tempfile::tempdir_in(cluster.directory.path()).unwrap().keep();
+        cluster.start_node_as(node, &NodeConfig { pages: Some(pages), ..cluster.config(node) });
+    };
+    (0..3).for_each(|node| reboot(&mut cluster, node));
     for node in [1, 2] {
         let read = || get(&cluster.client(node), "k", Level::Quorum).map_err(|it| it.to_string());
         assert_eq!(values(&crate::eventually("the replicas count", read)), ["new", "old"]);
@@ -134,7 +134,7 @@ fn an_undetected_old_copy_counts_for_no_read_before_it_has_compared() {
 
     // A replica that is down is not waited for.
     [0, 2].into_iter().for_each(|node| cluster.kill(node));
-    cluster.start_node(2);
+    reboot(&mut cluster, 2);
     let read = || get(&cluster.client(2), "k", Level::Quorum).map_err(|it| it.to_string());
     assert_eq!(values(&crate::eventually("two replicas count", read)), ["new", "old"]);
 }
