@@ -193,7 +193,7 @@ impl Control {
             {
                 Err(RingRequest::Change.refused(
                     "this would delete replicas, and leave fewer than three copies of each key",
-                    "confirm it by applying its plan, or with --yes",
+                    "confirm it with --yes, or by applying it with the ID of its plan",
                 ))
             }
             (Phase::Member(_), Ask::Apply { basis, set }) => {

@@ -126,7 +126,10 @@ pub(crate) fn parse_moment(text: &str, now_ms: u64) -> Result<u64, String> {
 pub(crate) fn parse_period(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         Ok(period) if (PERIOD_MIN..=PERIOD_MAX).contains(&period) => Ok(period),
-        Ok(_) => Err("history is kept for 2s to 100years; leave it out to keep none".to_owned()),
+        Ok(_) => Err(
+            "history is kept for 2s to 100years; to keep none, use --no-history, or null over HTTP"
+                .to_owned(),
+        ),
         Err(error) => Err(format!("{error}; write it like 1h or 7d")),
     }
 }

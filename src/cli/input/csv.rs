@@ -37,9 +37,9 @@ impl Place {
                 );
             }
             (Place::Indent, b'"') => {
-                return Err("a space stands before the opening quote of a cell; remove it");
+                return Err("a space or tab stands before the opening quote of a cell; remove it");
             }
-            (Place::Start | Place::Indent, b' ') => Place::Indent,
+            (Place::Start | Place::Indent, b' ' | b'\t') => Place::Indent,
             (Place::Start | Place::Indent | Place::Unquoted, _) => Place::Unquoted,
         })
     }
@@ -202,7 +202,8 @@ mod tests {
             (b',', r#"ann,"{\"theme\":\"dark\"}""#, "text follows"),
             (b',', r#""ann" ,1"#, "text follows"),
             (b'\t', "a\t\"5 inch\nb\t2\nc\t\"three\"\n", "text follows"),
-            (b',', r#"ann, "tea""#, "a space stands before"),
+            (b',', r#"ann, "tea""#, "a space or tab stands before"),
+            (b',', "ann,\t\"tea\"", "a space or tab stands before"),
         ] {
             let rows = rows(delimiter, text.as_bytes());
             assert!(matches!(rows[..], [(Err(why), 1)] if why.contains(cause)), "{text}: {rows:?}");

@@ -306,7 +306,7 @@ impl Problem {
             Problem::KeysFull { name, limit } => keys_full(name, *limit),
             Problem::FillsUp { name, after } => fills_up(name, *after),
             Problem::CatchingUp { name, slots, missed, .. } if missed.is_empty() => Words::fact(
-                format!("{name} lost synced data and is catching up."),
+                format!("{name} may lack synced data, and is catching up."),
             )
             .effect(format!("In {} it does not count for quorum reads yet.", self::slots(*slots))),
             Problem::CatchingUp { name, slots, missed, back } => Words::fact(format!(

@@ -160,7 +160,7 @@ fn set_policy(
             format!(
                 "this would delete history of {pattern}, because its period would be shorter or none"
             ),
-            "confirm it with --yes, over HTTP with ?confirm, or in Rust with `PolicyEdit::may_delete_history`",
+            "confirm it with --yes and the command of this release, over HTTP with ?confirm, or in Rust with `PolicyEdit::may_delete_history`",
         );
     }
     Ok(())
