@@ -161,9 +161,11 @@ impl Membership {
             }
             return false;
         }
+        // A refutation that does not outrank the claim would be answered with it again, for ever.
+        let Some(incarnation) = claim.incarnation.checked_add(1) else { return false };
         // Lifeguard: being suspected is a sign that this node itself is slow.
         self.detector.worsen_local_health(1);
-        self.announce_alive(claim.incarnation.saturating_add(1));
+        self.announce_alive(incarnation);
         true
     }
 

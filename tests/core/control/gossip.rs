@@ -456,6 +456,26 @@ pub fn any_news() -> impl Strategy<Value = News> {
     )
 }
 
+#[test]
+fn a_suspicion_that_cannot_be_refuted_causes_no_endless_gossip() {
+    let mut net = Net::members(8, 4, 4);
+    assert!(net.run_slices(5.0, all_up));
+    let sent_in_5_s = |net: &mut Net| {
+        let before = net.sent.1;
+        net.run(5.0);
+        net.sent.1 - before
+    };
+    let calm = sent_in_5_s(&mut net);
+    let claim = Claim { boot: 1, incarnation: u64::MAX, state: MemberState::Suspect };
+    let news = News { of: MemberNumber(2), claim, accusers: Vec::new(), contact: None, details: None };
+    let rumour = Datagram::Rumours(Gossip { head: head(&net, 3, 0), news: vec![news] });
+    net.step(0, Event::Datagram(addr(3), rumour.encode()));
+    net.run(0.6);
+    let sent = sent_in_5_s(&mut net);
+    println!("CALM {calm} {sent}");
+    assert!(sent < 3 * calm, "{sent} datagrams, and {calm} before");
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, ..ProptestConfig::default() })]
 
