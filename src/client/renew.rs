@@ -126,9 +126,7 @@ impl<E: From<RequestError>> RenewRequest<'_, E> {
         self
     }
 
-    /// Requires a strict quorum: only replicas count for [`RenewRequest::level`], not fallbacks
-    /// that keep a hint. Without it, a value may expire before the hint of its renewal is
-    /// delivered.
+    /// Makes the write [strict](crate::PutRequest::strict).
     pub fn strict(mut self) -> Self {
         self.write.strict = true;
         self

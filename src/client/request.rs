@@ -145,8 +145,8 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
         self
     }
 
-    /// Requires a strict quorum: only replicas count, not the fallbacks of a sloppy quorum, which
-    /// keep a hint for an unreachable replica. A read at quorum sees every strict write at quorum.
+    /// Requires a replica even at level `one` or in an available write, for which a hint on another
+    /// node is enough otherwise. Higher levels always count only replicas.
     pub fn strict(mut self) -> Self {
         self.put.strict = true;
         self
@@ -262,7 +262,7 @@ fn got(response: Response) -> Result<GetResponse, RequestError> {
 }
 
 fn written(response: Response, effect: SideEffect) -> Result<PutResponse, RequestError> {
-    let SideEffect::Write { operation, repeatable, .. } = effect else {
+    let SideEffect::Write { operation, repeatable } = effect else {
         unreachable!("a put writes a key")
     };
     match response {

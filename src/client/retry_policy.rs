@@ -96,17 +96,9 @@ impl RetryPolicy {
                 NoReply::Broken(why) => RequestError::Broken(why),
                 NoReply::Protocol(why) => RequestError::Protocol(why),
             }),
-            SideEffect::Write { operation, repeatable, strict } => match ended {
+            SideEffect::Write { operation, repeatable } => match ended {
                 Ok(Response::PutReply(reply)) if reply.outcome == Outcome::Unknown => {
-                    let (nodes, acks) = if strict {
-                        ("required replicas", reply.owners)
-                    } else {
-                        (
-                            "required replicas or fallbacks",
-                            reply.owners.saturating_add(reply.fallbacks),
-                        )
-                    };
-                    let why = reply.why_unknown(acks, nodes);
+                    let why = reply.why_unknown();
                     let reply = PutResponse::from_reply(reply, operation);
                     Err(unknown(operation, repeatable, why, Some(reply)))
                 }

@@ -94,7 +94,7 @@ pub(crate) fn get(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Key
     if !floor.is_empty() {
         return Err(Problem::invalid(
             "a serial read takes no ringdove-floor; nothing was read",
-            "leave it out: a serial read sees every write that a strict quorum has acknowledged",
+            "leave it out: a serial read sees every write that a quorum has acknowledged",
         ));
     }
     let mut commands = Commands::new(vec![Command::Read { bytes: true }], Level::Quorum, "");

@@ -74,7 +74,7 @@ pub(crate) fn operation(
         conditions: renew.conditions,
         has_context: !renew.only.is_empty(),
         expires_at: renew.deadline_at(now_ms),
-        write: WriteSummary::of_renewal(chosen.strict),
+        write: WriteSummary::of_renewal(),
     };
     let operation = Operation::new(key, Action::Renew(renew)).with_consistency(named_read, chosen);
     Ok((operation.with_timeout_ms(timeout_ms), summary))

@@ -231,7 +231,6 @@ pub(crate) fn with_deadline(mut response: FullResponse, expires_at: Option<u64>)
 pub(crate) struct WriteSummary {
     operation: u128,
     repeatable: bool,
-    strict: bool,
     has_value: bool,
     ttl_ms: Option<u64>,
 }
@@ -241,12 +240,12 @@ impl WriteSummary {
     pub(crate) fn of(Write { put, ttl, .. }: &Write) -> Self {
         let repeatable = put.basis != Basis::Overwrite;
         let (has_value, ttl_ms) = (put.value.is_some(), ttl.map(|ttl| ttl.ms));
-        WriteSummary { operation: put.operation, repeatable, strict: put.strict, has_value, ttl_ms }
+        WriteSummary { operation: put.operation, repeatable, has_value, ttl_ms }
     }
 
     /// The summary of a change of a TTL, which has no operation ID and is safe to repeat.
-    pub(super) fn of_renewal(strict: bool) -> Self {
-        WriteSummary { operation: 0, repeatable: true, strict, has_value: false, ttl_ms: None }
+    pub(super) fn of_renewal() -> Self {
+        WriteSummary { operation: 0, repeatable: true, has_value: false, ttl_ms: None }
     }
 
     /// The result of the write.
@@ -263,13 +262,7 @@ impl WriteSummary {
 
     /// The error when too few replicas acknowledged the write in time.
     pub(super) fn timed_out(self, reply: &PutReply) -> Problem {
-        let (counted, confirmed) = match self.strict {
-            true => ("required replicas", reply.owners),
-            false => {
-                ("required replicas or fallbacks", reply.owners.saturating_add(reply.fallbacks))
-            }
-        };
-        self.unknown(format!("{}; it may have happened", reply.why_unknown(confirmed, counted)))
+        self.unknown(format!("{}; it may have happened", reply.why_unknown()))
     }
 
     fn unknown(self, message: String) -> Problem {

@@ -393,7 +393,7 @@ pub fn written(answer: Response) -> Result<PutReply, Reply> {
     match answer {
         Response::PutReply(reply) if reply.outcome == Outcome::Ok => Ok(reply),
         Response::PutReply(reply) => {
-            let why = reply.why_unknown(reply.owners.saturating_add(reply.fallbacks), "nodes");
+            let why = reply.why_unknown();
             Err(Reply::Error(format!(
                 "UNKNOWN {why}; it may have happened, and may still spread; repeat the command"
             )))

@@ -56,7 +56,6 @@ fn policies_are_set_listed_and_removed() {
         ("bucket set a --ttl 0s", 2, "at least 1ms"),
         ("bucket set a --coordinator first", 2, "`preferred` or `any`"),
         ("bucket set a -w 4", 7, "replication factor"),
-        ("bucket set a --strict --local", 7, "leave out --strict or --local"),
     ] {
         let error = run(line).with(exit).err;
         assert!(error.contains(why), "{line}: {error}");

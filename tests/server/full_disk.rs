@@ -9,7 +9,7 @@ use ringdove::server::{Node, NodeConfig, back_up};
 use ringdove_core::storage::{BackupError, lacks_room};
 use ringdove_protocol::wire::{Answer, FailureCode, Level, ProposedChange, Question, Status};
 
-use super::hints::{finding, metric};
+use super::hints::{finding, metric, put_with_hints};
 use super::redis::{Redis, Reply};
 use super::salvage::{damage, set_aside};
 use super::tools::output_of;
@@ -184,7 +184,7 @@ fn hints_leave_the_headroom_of_a_fallback_to_its_clients() {
     let is_hinted = |name: &String| {
         let created = || cluster.nodes[0].as_ref().unwrap().hints().created;
         let before = created();
-        put(&client, name, "v", Level::All);
+        put_with_hints(&client, name, "v");
         // The node answers this after it has published the counts of its last round.
         metric(&cluster, 0, "ringdove_keys");
         created() > before
@@ -192,18 +192,11 @@ fn hints_leave_the_headroom_of_a_fallback_to_its_clients() {
     let names =
         Vec::from_iter((0..).map(|number| format!("k{number}")).filter(is_hinted).take(150));
     let value = "v".repeat(200_000);
-    // At this level no hint is needed, however slow the other replica is.
     names.iter().for_each(|name| put(&client, name, &value, Level::One));
     let found = eventually("doctor says so", || finding(&cluster, 0, "hints-declined"));
     assert!(found.contains("disk"), "{found}");
     let optional = metric(&cluster, 0, "ringdove_hint_bytes");
     assert!((4 << 20..15 << 20).contains(&optional), "{optional}");
-
-    let needs_hint = |name: &&String| {
-        rt::block_on(client.put(&key(name), value.clone()).level(Level::All).send()).is_ok()
-    };
-    let accepted = names.iter().rev().take_while(needs_hint).count();
-    assert!((10..150).contains(&accepted), "{accepted}");
     assert_eq!(cluster.http(0, "GET /health/ready", "").status, 200);
     cluster.nodes[0].take().unwrap().stop();
 }

@@ -26,6 +26,12 @@ fn told(client: &Client) -> Result<HintStats, String> {
     }
 }
 
+/// Writes a value, and waits for the hints of the replicas that are down.
+pub(super) fn put_with_hints(client: &Client, name: &str, value: &str) {
+    let put = client.put(&key(name), value.to_owned()).level(Level::All).available();
+    rt::block_on(put.send()).unwrap();
+}
+
 #[test]
 fn the_hint_counters_balance_while_a_replica_is_down_and_when_it_is_back() {
     let mut cluster = Cluster::start(&[1, 2, 4, 2]);
@@ -34,9 +40,8 @@ fn the_hint_counters_balance_while_a_replica_is_down_and_when_it_is_back() {
     (0..3).for_each(|node| cluster.wait_for_up(node, 3));
     let client = cluster.client(0);
     for name in (0..40).map(|number| format!("k{number}")) {
-        put(&client, &name, "for all", Level::All);
-        let later = client.put(&key(&name), "written by who has seen that").level(Level::All);
-        rt::block_on(later.send()).unwrap();
+        put_with_hints(&client, &name, "for all");
+        put_with_hints(&client, &name, "written by who has seen that");
     }
     let away = hint_stats(&cluster);
     let kept = away.pending;
@@ -108,13 +113,8 @@ fn optional_hints_stop_at_half_of_their_memory_and_anti_entropy_brings_the_rest(
     let found = eventually("doctor says so", || finding(&cluster, fullest, "hints-declined"));
     assert!(found.contains("anti-entropy will bring"), "{found}");
 
-    // These writes cannot meet their level without a hint.
-    (0..30).for_each(|number| put(&client, &format!("all{number}"), "v", Level::All));
-    let above_half = used(&cluster);
-    assert!(above_half[fullest] > LIMIT / 2, "{above_half:?}");
-
     cluster.start_node(3);
-    wait_for_three_copies(&cluster, 700 + 20 + 30);
+    wait_for_three_copies(&cluster, 700 + 20);
     eventually("the notice and the hints are gone", || {
         match (finding(&cluster, fullest, "hints-declined"), used(&cluster)) {
             (Err(_), [0, 0, 0]) => Ok(()),
@@ -128,7 +128,7 @@ fn hints_beyond_a_lower_limit_are_kept_and_large_ones_are_delivered_by_all_shard
     let mut cluster = Cluster::start(&[4; 4]);
     stop_last(&mut cluster);
     let (client, value) = (cluster.client(0), "v".repeat(50_000));
-    (0..60).for_each(|number| put(&client, &format!("k{number}"), &value, Level::All));
+    (0..60).for_each(|number| put_with_hints(&client, &format!("k{number}"), &value));
     let kept = hint_stats(&cluster).pending;
     let memory: u64 = (0..3).map(|node| metric(&cluster, node, MEMORY_USED)).sum();
     assert!(kept > 0 && memory <= 400 * kept, "{kept} hints take {memory} bytes");

@@ -100,7 +100,6 @@ Open connections follow, and a transaction that has begun is aborted.";
 const SET_EXAMPLES: &str = "\
 Examples:
   ringdove bucket set default --available         SET and GET keep working in a split
-  ringdove bucket set orders --strict             every read sees every completed write
   ringdove bucket set 'cache-*' -r one --ttl 1h   for all buckets whose names begin with cache-
   ringdove bucket set carts --history 7d          the past week can be read and restored
   ringdove bucket set carts --no-ttl              removes one setting, and keeps the others
@@ -128,7 +127,7 @@ pub(crate) struct SetPolicyArgs {
     /// How many replicas must have a write on disk
     #[arg(id = "policy_write_level", short = 'w', long = "write-level", value_name = "LEVEL")]
     pub write_level: Option<Level>,
-    /// Count replicas only, not nodes that keep a write for a replica that is down
+    /// Require a replica even at level one or with --available, and not just a hint on another node
     #[arg(id = "policy_strict", long = "strict")]
     pub strict: bool,
     /// Count only replicas in the zone of the node that is asked

@@ -71,7 +71,7 @@ pub(crate) struct WriteArgs {
     /// [default: the bucket's policy, or quorum]
     #[arg(short, long, value_name = "LEVEL", env = "RINGDOVE_WRITE_LEVEL", hide_env = true)]
     pub write_level: Option<Level>,
-    /// Count replicas only, not nodes that keep the write for a replica that is down
+    /// Require a replica even at level one or with --available, and not just a hint on another node
     #[arg(long, env = "RINGDOVE_STRICT", hide_env = true, value_parser = switch)]
     pub strict: bool,
 }
@@ -269,7 +269,7 @@ const PUT_EXAMPLES: &str = "\
 Examples:
   ringdove put greeting hello
   ringdove put photo - < dove.jpg                   the value from standard input
-  ringdove put cart/ann '[\"tea\"]' -w all --strict   on disk at every replica
+  ringdove put cart/ann '[\"tea\"]' -w all            on disk at every replica
   ringdove put cart/ann '[\"tea\"]' --context AQAB    replaces only what you had read
   ringdove put cart/ann '[\"tea\"]' --blind           replaces nothing, adds a sibling
   ringdove put session/ann open --ttl 90s           gone after 90 seconds
@@ -280,7 +280,7 @@ Examples:
   ringdove put --lines words.csv --format csv --skip-header
 
 Without --context or --blind, put replaces the values on the replicas that it reaches. If all writes
-use --strict at quorum, that is every value that was acknowledged before it. A concurrent write
+are at quorum, that is every value that was acknowledged before it. A concurrent write
 may be replaced, or may stay as a sibling. With --context, which `get -o json` prints, put never
 replaces a value that you have not seen.
 
@@ -372,8 +372,8 @@ Examples:
   ringdove delete --prefix session/         counts the keys, and asks before it deletes them
   ringdove delete --prefix log/ --end log/2026
 
-Without --context, delete removes the values on the replicas that it reaches. If all writes use
---strict at quorum, that is every value that was acknowledged before it. A write on the other side
+Without --context, delete removes the values on the replicas that it reaches. If all writes are
+at quorum, that is every value that was acknowledged before it. A write on the other side
 of a network split survives, and is back when the split heals.
 
 With --wait stable the key is deleted at its level first. Then the command waits for every replica,

@@ -68,7 +68,7 @@ fn an_invalid_request_names_its_reason() {
 #[test]
 fn an_unknown_outcome_blames_missing_confirmations_only_if_some_are_missing() {
     for (owners, why) in
-        [(1, "1 of 2 required replicas or fallbacks confirmed"), (2, "was not completed in time")]
+        [(1, "1 of 2 required replicas confirmed"), (2, "was not completed in time")]
     {
         let (addr, script) = serving(move |node| {
             let Response::PutReply(reply) = put_reply(Outcome::Unknown) else { unreachable!() };

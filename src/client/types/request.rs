@@ -82,14 +82,14 @@ impl<'a, T, E: From<RequestError>> CommandRequest<'a, T, E> {
         self
     }
 
-    /// How many replicas' writes the command must see. A write that is not strict goes on with the
-    /// replicas that it can reach.
+    /// How many replicas' writes the command must see. A write at level `one` that is not strict goes
+    /// on with the replicas that it can reach.
     pub fn read_level(mut self, level: Level) -> Self {
         self.terms.read = Some(level);
         self
     }
 
-    /// Requires a strict quorum of a write: only replicas count, not fallbacks that keep a hint.
+    /// Makes a write [strict](crate::PutRequest::strict).
     pub fn strict(mut self) -> Self {
         self.terms.write.strict = true;
         self

@@ -256,7 +256,7 @@ fn members_without_data(last: &Ring) -> Option<String> {
 fn local_quorums_end(ring: &Ring, last: &Ring) -> Option<String> {
     (ring.counts_by_zone() && !last.counts_by_zone()).then(|| {
         "Copies would no longer be counted by zone. A local read may then miss a local write while \
-         replicas move, a zone may have no replica of a key, and strict local writes are refused."
+         replicas move, and a zone may have no replica of a key."
             .to_owned()
     })
 }

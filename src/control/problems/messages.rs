@@ -402,7 +402,7 @@ impl Problem {
                 "In {} too few replicas take writes for a quorum.",
                 partitions(*count)
             ))
-            .effect("Strict writes fail, and others need members with room for hints.")
+            .effect("Their writes fail, except at level `one` or with --available.")
             .remedy("Free space, or replace disks, on the read-only members."),
             Problem::Partitions { count, stall } => {
                 stalled(&partitions(*count), *count == 1, stall)

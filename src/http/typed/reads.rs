@@ -25,7 +25,7 @@ pub(crate) fn request(
 ) -> Result<TypedRequest, Problem> {
     headers::check_known(headers)?;
     if let Some(name) = [CONTEXT, FLOOR].into_iter().find(|name| headers.contains_key(name)) {
-        let hint = "to see your own writes, write with ?strict and read at quorum";
+        let hint = "to see your own writes, write and read at quorum";
         return Err(invalid(format!("this path takes no {name}"), hint));
     }
     let (wanted, mut commands) = match shape {

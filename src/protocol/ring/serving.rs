@@ -41,20 +41,16 @@ impl View {
         // An available request goes to another zone if it must.
         let counts =
             |member: MemberNumber| !policy.local || policy.available || self.is_near(member);
-        let takes_hints = |member: MemberNumber| {
-            let stays = self.ring.member(member).is_some_and(|member| !member.leaving);
-            !policy.strict && stays && counts(member) && self.is_up(member)
-        };
-        let hint_takers = self.ring.members.iter().filter(|it| takes_hints(it.number)).count();
+        let takes_hints =
+            !policy.strict && (policy.available || policy.write_level.is_one()) && !self.leaves();
         let mut unserved = Unserved::default();
         for partition in &self.ring.partitions {
             let replicas = || partition.row.iter().copied().filter(|member| counts(*member));
             let (all, up) = (replicas().count(), replicas().filter(|it| self.is_up(*it)).count());
-            // Each fallback stands in for one replica that is down.
-            let fallbacks = hint_takers - replicas().filter(|it| takes_hints(*it)).count();
             let needed = |level: Level| if policy.available { 1 } else { level.needed(all).max(1) };
             unserved.reads += usize::from(up < needed(policy.read_level));
-            unserved.writes += usize::from(all.min(up + fallbacks) < needed(policy.write_level));
+            unserved.writes +=
+                usize::from(all.min(up + usize::from(takes_hints)) < needed(policy.write_level));
         }
         unserved
     }
@@ -99,13 +95,16 @@ mod tests {
     #[test]
     fn replicas_fallbacks_and_zones_count_as_for_requests() {
         let plain = BucketPolicy::default();
-        let (strict, local) =
-            (BucketPolicy { strict: true, ..plain }, BucketPolicy { local: true, ..plain });
+        let (one, local) = (
+            BucketPolicy { write_level: Level::One, ..plain },
+            BucketPolicy { local: true, ..plain },
+        );
         let available = BucketPolicy { available: true, ..plain };
         assert_eq!(serves([1, 2, 4], &[4], plain), (true, true));
         assert_eq!(serves([1, 2, 4], &[], plain), (false, false));
-        assert_eq!(serves([1, 2, 4], &[5], plain), (false, true));
-        assert_eq!(serves([1, 2, 4], &[5], strict), (false, false));
+        assert_eq!(serves([1, 2, 4], &[5], plain), (false, false));
+        assert_eq!(serves([2, 3, 4], &[], one), (false, true));
+        assert_eq!(serves([2, 3, 4], &[], BucketPolicy { strict: true, ..one }), (false, false));
         assert_eq!(serves([1, 2, 4], &[], available), (true, true));
         assert_eq!(serves([2, 3, 4], &[], available), (false, true));
         assert_eq!(
@@ -114,7 +113,7 @@ mod tests {
         );
         assert_eq!(serves([1, 4, 5], &[], local), (true, true));
         assert_eq!(serves([1, 2, 4], &[4, 5], local), (false, false));
-        assert_eq!(serves([1, 2, 4], &[3], local), (false, true));
+        assert_eq!(serves([1, 2, 4], &[3], local), (false, false));
         assert_eq!(
             serves([2, 3, 4], &[4], BucketPolicy { local: true, ..available }),
             (true, true)

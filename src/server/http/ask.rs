@@ -136,9 +136,7 @@ impl Deadline {
         let left = self.at.saturating_duration_since(Instant::now());
         rt::timeout(left, reply).await.map_err(|_| match self.effect {
             SideEffect::None => Problem::stalled(),
-            SideEffect::Write { operation, repeatable, .. } => {
-                writes::stalled(operation, repeatable)
-            }
+            SideEffect::Write { operation, repeatable } => writes::stalled(operation, repeatable),
             SideEffect::Ring => {
                 ring_changes::undecided("a thread of this node does not answer".to_owned())
             }

@@ -467,12 +467,12 @@ fn a_suspicion_that_cannot_be_refuted_causes_no_endless_gossip() {
     };
     let calm = sent_in_5_s(&mut net);
     let claim = Claim { boot: 1, incarnation: u64::MAX, state: MemberState::Suspect };
-    let news = News { of: MemberNumber(2), claim, accusers: Vec::new(), contact: None, details: None };
+    let news =
+        News { of: MemberNumber(2), claim, accusers: Vec::new(), contact: None, details: None };
     let rumour = Datagram::Rumours(Gossip { head: head(&net, 3, 0), news: vec![news] });
     net.step(0, Event::Datagram(addr(3), rumour.encode()));
     net.run(0.6);
     let sent = sent_in_5_s(&mut net);
-    println!("CALM {calm} {sent}");
     assert!(sent < 3 * calm, "{sent} datagrams, and {calm} before");
 }
 

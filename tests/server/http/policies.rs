@@ -35,7 +35,6 @@ fn policies_are_set_listed_and_removed() {
         ("a?available", json!({}), 400, "unknown parameter"),
         ("a", json!({"ttl": "1h"}), 400, "unknown field `ttl`"),
         ("a", json!({"write_level": "4"}), 409, "replication factor"),
-        ("a", json!({"strict": true, "local": true}), 409, "both strict and local"),
         ("a", listed.clone(), 409, "other buckets"),
         ("a", json!({"read_level": "1".repeat(10_000)}), 413, ""),
     ] {

@@ -210,8 +210,6 @@ pub(crate) struct Call {
     pub(crate) is_wrong_type: bool,
     /// Whether all nodes are known to have answered each other's reads while it was in flight.
     pub(crate) is_connected: bool,
-    /// Whether its node's lanes were just reopening, so that even a sloppy write reads its level.
-    pub(crate) awaits_replicas: bool,
     /// The dots that were minted in its slot while it was in flight, which include its own.
     pub(crate) dots: Vec<Dot>,
     /// Whether a disk rollback has destroyed the last copy of one of those.
@@ -247,7 +245,6 @@ impl Call {
             saw_deadline: None,
             is_wrong_type: false,
             is_connected: false,
-            awaits_replicas: false,
             dots: Vec::new(),
             is_excused: false,
         }
@@ -256,9 +253,7 @@ impl Call {
     /// Whether a majority of all replicas has taken part in the call's read and in its write.
     pub(crate) fn has_quorum(&self) -> bool {
         let is_full = self.outcome == Outcome::Ok && !self.is_short && !self.options.local;
-        // No fallback counts for a write that has found nothing to do.
-        let is_no_op = self.saw.is_some() && !self.wrote;
-        is_full && self.level != Level::One && (self.strict || self.deed == Deed::Read || is_no_op)
+        is_full && self.level != Level::One
     }
 
     /// Whether the call is known to have had no effect.
@@ -269,8 +264,7 @@ impl Call {
     /// Whether the call may have deleted what only a minority of the replicas saw as expired. It
     /// must be available for that, or replace the whole key anyway.
     pub(crate) fn may_expire_alone(&self, key: &TypedKey) -> bool {
-        let needs_majority =
-            self.level != Level::One && self.strict && self.options == Options::NONE;
+        let needs_majority = self.level != Level::One && self.options == Options::NONE;
         let may_delete = match self.deed {
             Deed::Read | Deed::Expire(_) => false,
             Deed::Delete => true,
@@ -289,8 +283,7 @@ impl Call {
 
     /// Whether the call has read all that an `earlier` one wrote, because their quorums overlap.
     pub(crate) fn follows(&self, earlier: &Call) -> bool {
-        let has_read = self.has_quorum() || self.awaits_replicas && self.outcome == Outcome::Ok;
-        earlier.has_quorum() && has_read && earlier.ended < self.invoked
+        earlier.has_quorum() && self.has_quorum() && earlier.ended < self.invoked
     }
 }
 

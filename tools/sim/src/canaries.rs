@@ -146,13 +146,8 @@ const CONFIRMATIONS: &[Rule] =
     &[Rule::ConfirmAfterArrival, Rule::ConfirmAfterDeadline, Rule::SenderHasNoMore];
 
 /// The rules of writes that find nothing to do, and of nodes that have been away.
-const OUTAGES: &[Rule] = &[
-    Rule::ConfirmNoOp,
-    Rule::ConfirmDurably,
-    Rule::NoBlindRemoval,
-    Rule::AwaitReplicas,
-    Rule::NewActorAfterRollback,
-];
+const OUTAGES: &[Rule] =
+    &[Rule::ConfirmNoOp, Rule::ConfirmDurably, Rule::NoBlindRemoval, Rule::NewActorAfterRollback];
 
 /// The rules of the index on the disk. They are tested with a small cache.
 pub(crate) const INDEX: &[Rule] = &[

@@ -94,6 +94,9 @@ pub(crate) fn residue(ring: &Ring, nodes: &[Node]) -> Option<String> {
             if logged > 0 {
                 return Some(format!("n{} keeps {logged} deletes in the log", node.number));
             }
+            if running.shard.recovering_slots() > 0 {
+                return Some(format!("n{} still compares its data after a start", node.number));
+            }
             if running.shard.has_open_offers() {
                 return Some(format!("n{} repeats an offer", node.number));
             }

@@ -64,7 +64,6 @@ const PINNED: &[(Rule, u64)] = &[
     (Rule::YieldByHandover, 0),
     (Rule::ConfirmAfterArrival, 6),
     (Rule::ConfirmNoOp, 0),
-    (Rule::AwaitReplicas, 750),
     (Rule::NewActorAfterRollback, 2),
     (Rule::CopyFollowsDelay, 0),
     (Rule::ReadyWithData, 0),

@@ -63,11 +63,11 @@ impl Brief for Request {
                     Basis::Context(_) => "context",
                 };
                 let verb = if put.value.is_some() { "put" } else { "delete" };
-                let strict = if put.strict { "strict" } else { "sloppy" };
+                let strict = if put.strict { " strict" } else { "" };
                 let forwarded = if put.forwarded { " forwarded" } else { "" };
                 let (key, level, operation) = (&put.key, put.level, put.operation);
                 format!(
-                    "{verb} {key} {basis} level {level} {strict} operation {operation}{forwarded}"
+                    "{verb} {key} {basis} level {level}{strict} operation {operation}{forwarded}"
                 )
             }
             Request::Get(ringdove_protocol::wire::Read { get, .. }) => {

@@ -81,18 +81,18 @@ fn steps(key: &str, near: &str, left: &[String], right: &[String]) -> Vec<Step> 
         ),
         step(
             format!(
-                "A write needs a quorum of two nodes, and here each side has them. The left side has one \
-                 replica, {near}. The other left node keeps the write as a hint for an unreachable \
-                 replica, and that counts. The right side has the other two replicas. A node on its \
-                 own would need `--available` or `-w one`."
+                "A write needs a quorum: two of the three replicas. The right side has two. The left side \
+                 has only {near}, so it refuses a write, unless that is `--available`. The answer \
+                 then says that it is short of its level."
             ),
             &[
-                (format!("put {key} 'tea, milk' @{a}"), Exit::Ok),
+                (format!("put {key} 'tea, milk' @{a}"), Exit::LevelNotMet),
+                (format!("put {key} 'tea, milk' --available @{a}"), Exit::Ok),
                 (format!("put {key} 'tea, bread' @{c}"), Exit::Ok),
             ],
         ),
         step(
-            "A read needs a quorum: two of the three replicas. The right side has two and answers. The \
+            "A read needs a quorum too. The right side has two and answers. The \
              left side has one, so the read fails instead of returning a value that may be old. With \
              `-r one` a single replica is enough."
                 .to_owned(),

@@ -182,12 +182,6 @@ impl<'a> Replica<'a> {
         if self.is_forwarded { timeout_of_replica(config.timeout_default) } else { 0 }
     }
 
-    /// Whether a write may be as strict as this. A request explains why a local one may not.
-    #[inline]
-    fn allows_strictness(&self, is_strict: bool) -> bool {
-        !(is_strict && self.command.terms.local) || self.view().ring.counts_by_zone()
-    }
-
     /// Whether the command may change the key with these [`Key::as_bytes`] now.
     fn may_update(&self, key: &[u8]) -> bool {
         let token = self.command.token;
@@ -367,9 +361,6 @@ impl ConfirmedReplica for Replica<'_> {
             return None;
         }
         let is_typed = store.is_typed(token, bytes);
-        if !self.allows_strictness(is_strict) && commands.writes() {
-            return None;
-        }
         match Action::of(commands) {
             Action::ReadAndExpire if is_typed => return None,
             Action::ReadAndExpire => self.check_reply_size(bytes, verdict)?,
@@ -396,7 +387,6 @@ impl ConfirmedReplica for Replica<'_> {
     fn overwrite(&mut self, mut write: Write) -> bool {
         let key = write.put.key.as_bytes();
         let is_allowed = self.command.access == KeyAccess::Overwrite
-            && self.allows_strictness(write.put.strict)
             && self.may_use(key)
             && self.shard.core.retention(key).is_none()
             && write.check().is_ok();

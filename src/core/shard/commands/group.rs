@@ -151,14 +151,14 @@ impl Group {
         self.token.slot()
     }
 
-    /// Whether the survey goes on with the replicas that it can reach. A sloppy write needs no
-    /// quorum of replicas, so neither does its survey, unless that stands for a read. A write is
-    /// strict anyway if all members are replicas.
+    /// Whether the survey goes on with the replicas that it can reach. A write at level `one` needs
+    /// no quorum of replicas, so neither does its survey, unless that stands for a read or all
+    /// members are replicas.
     pub(super) fn makes_do(&self, view: Option<&View>) -> bool {
         let has_fallbacks =
             view.is_some_and(|it| it.ring.members.len() > it.ring.replica_set(self.slot()).len());
-        let is_sloppy = has_fallbacks && self.terms.write.is_some_and(|(_, strict)| !strict);
-        self.terms.options.available || is_sloppy && !self.terms.is_read_and_write
+        let needs_one = self.terms.write.is_some_and(|(level, strict)| level.is_one() && !strict);
+        self.terms.options.available || has_fallbacks && needs_one && !self.terms.is_read_and_write
     }
 }
 

@@ -118,7 +118,7 @@ impl Coordinator<'_> {
                 options,
                 timeout_ms,
             );
-            plan.map(Some).map_err(FailureReason::without_fallbacks)
+            plan.map(Some)
         });
         planned.unwrap_or_else(|reason| {
             for job in group.finished.extract_if(.., |job| job.found_work_done()) {
@@ -128,7 +128,7 @@ impl Coordinator<'_> {
         })
     }
 
-    /// Fails if the survey of a sloppy write has gone on without enough replicas. Those may have
+    /// Fails if the survey of a write at level `one` has gone on without enough replicas. Those may have
     /// what the write was meant to change.
     pub(super) fn check_survey(&self, group: &Group) -> Result<(), FailureReason> {
         let needed = self.replicas_for(group, group.terms.read)?;

@@ -480,7 +480,6 @@ impl Coordinator<'_> {
                     needed: 1,
                     ..Survey::default()
                 };
-                let Some(mut group) = self.await_replicas(id, group) else { return };
                 group.asks_majority = true;
                 self.run_group(id, group);
             }

@@ -8,7 +8,6 @@ use ringdove_protocol::ring::{Slot, Token};
 use ringdove_protocol::wire::{Get, HistoryCommand, Level, Options, Read};
 
 use super::Coordinator;
-use super::catch_up::PULL_INTERVAL;
 use super::group::{Group, Job, OpenSurvey, Stage};
 use super::no_op::may_find_nothing;
 use crate::shard::get::Purpose;
@@ -153,27 +152,7 @@ impl Coordinator<'_> {
         let Some(mut group) = self.state.groups.take(id) else { return };
         self.end_survey(group.token, id);
         group.survey = survey;
-        if let Some(group) = self.await_replicas(id, group) {
-            self.catch_up(id, group);
-        }
-    }
-
-    /// Lets a sloppy write repeat its survey, if that has gone on without replicas which may just not
-    /// be connected yet. Otherwise returns the group.
-    pub(super) fn await_replicas(&mut self, id: u64, mut group: Box<Group>) -> Option<Box<Group>> {
-        if !self.core.is_reconnecting() || group.terms.write.is_none() {
-            return Some(group);
-        }
-        let Err(reason) = self.check_survey(&group) else { return Some(group) };
-        let again = self.core.now.elapsed + PULL_INTERVAL;
-        if again >= group.deadline {
-            self.fail_group(id, group, &reason);
-        } else {
-            group.stage = Stage::Gathering;
-            self.state.groups.rearm(id, again);
-            self.state.groups.restore(id, group);
-        }
-        None
+        self.catch_up(id, group);
     }
 
     /// Finds out whether all replicas have the local clock of a key's slot on their disks, unless

@@ -275,10 +275,6 @@ impl Shard {
         effect: SideEffect,
     ) -> Result<(), FailureReason> {
         let view = self.core.view.as_ref().expect("admitted only with a ring");
-        // Only then do the steps of rebalancing keep the quorums of a zone overlapping.
-        if matches!(effect, SideEffect::Write { strict: true, .. }) && !view.ring.counts_by_zone() {
-            return Err(FailureReason::StrictLocalWrite);
-        }
         // The forwarding node means its own zone, and its ring puts this node there.
         if matches!(reply_to, ReplyTo::Member(member, _) if !view.is_near(member)) {
             return Err(FailureReason::NotAReplica);

@@ -9,9 +9,7 @@ use ringdove_protocol::causality::Dot;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Slot, Token};
 use ringdove_protocol::rules::{Rule, holds};
-use ringdove_protocol::wire::{
-    Decline, FailureCode, FailureReason, Level, PeerMessage, Request, literal,
-};
+use ringdove_protocol::wire::{Decline, FailureCode, FailureReason, PeerMessage, Request, literal};
 
 use crate::shard::Shard;
 use crate::shard::anti_entropy::{decline_page, push_values, send_page};
@@ -195,17 +193,18 @@ impl Shard {
     ) {
         let keyed = request.keyed().expect("only requests about a key are forwarded");
         let (token, level) = (Token::of(keyed.key), keyed.level);
-        let may_read_hints = level == Level::One || keyed.options.available;
-        // A replica that could not meet the level has counted the fallbacks too. This node would
-        // find no more of them.
-        let counted =
-            failure.as_ref().is_some_and(|failure| failure.code() == FailureCode::LevelNotMet);
+        let may_use_hints = level.is_one() || keyed.options.available;
+        // Hints do not overrule a replica that could not meet the level, and a write that they cannot
+        // stand in for keeps the reason of any replica.
+        let is_settled = failure
+            .as_ref()
+            .is_some_and(|failure| !may_use_hints || failure.code() == FailureCode::LevelNotMet);
         match request {
-            // A sloppy write needs no replica: this node keeps it as hints.
-            Request::Put(write) if !write.put.strict && !counted => {
+            // This node keeps the write as hints, or says how many replicas it lacks.
+            Request::Put(write) if !write.put.strict && !is_settled => {
                 self.puts.coordinate(&mut self.core, &mut self.hints, reply_to, write)
             }
-            Request::Get(read) if may_read_hints && self.hints.has_any(&read.get.key) => {
+            Request::Get(read) if may_use_hints && self.hints.has_any(&read.get.key) => {
                 get_from_hints(&mut self.core, &self.hints, reply_to, read);
             }
             // An operation must know the key's values, so a fallback cannot coordinate it.

@@ -271,13 +271,9 @@ impl Shard {
                     self.on_peer_lost(from, head.request);
                 }
             }
-            PeerMessage::Declined(Decline::Overloaded) => {
-                self.puts.note_overloaded(head.request, from);
-                self.on_peer_lost(from, head.request);
-            }
-            PeerMessage::Declined(Decline::ReadOnly | Decline::Full | Decline::NotMine) => {
-                self.on_peer_lost(from, head.request)
-            }
+            PeerMessage::Declined(
+                Decline::Overloaded | Decline::ReadOnly | Decline::Full | Decline::NotMine,
+            ) => self.on_peer_lost(from, head.request),
             PeerMessage::Fetch(fetch) => self.fetch_backlog.on_fetch(core, from, head, fetch),
             PeerMessage::Fetched(fetched) => self.on_fetched(from, head.request, fetched),
             PeerMessage::Summary(summary) => {

@@ -73,7 +73,6 @@ fn qualifies(
         put.size() <= FAST_BYTES_MAX
             // The slow path refuses an invalid context.
             && put.context.is_none_or(|it| open_borrowed(core.secret(), put.key, it).is_some())
-            && !(options.local && put.strict && !view.ring.counts_by_zone())
     };
     (options.routed || !view.is_replica(token.slot()))
         && put.is_none_or(is_plain)

@@ -9,7 +9,8 @@
 //! The replicas of this node's zone are asked first. A local request goes to no others, unless it
 //! is available (`other_zone`).
 //!
-//! When no replica can be reached, this node keeps a sloppy write as hints. It answers a read from
+//! When no replica can be reached, this node keeps an available write, or one at level `one`, as hints.
+//! It answers a read from
 //! its hints if the read is available or at level one (`ready`).
 
 mod fast_path;

@@ -1,14 +1,14 @@
 //! Holds requests back while this node's connections come back, after a pause or an outage.
 //!
 //! The lanes reopen one by one. In between, the node would take replicas that work for down, and
-//! serve from its old copy with the help of the first fallback that it reaches. So for a few seconds
+//! refuse requests, or serve them from its old copy. So for a few seconds
 //! a request waits until its level of replicas is up, as the clients of a restarted node do. An
 //! available one waits for one replica.
 //!
 //! A request also waits here while earlier ones for its key are at a slow member, which it must not follow.
 //!
 //! Invariant: a request that is held back has had no effect, and keeps its order with the others for
-//! its key. Not here: requests that have already begun (`commands::survey`, `put`).
+//! its key. Not here: requests that have already begun.
 
 use std::time::Duration;
 

@@ -1,13 +1,11 @@
 //! How much memory and disk space hints may take, and which hints are declined first.
 //!
-//! Invariant: a hint that no write needs for its level leaves half of each resource to those that
+//! Invariant: a hint that no write needs leaves half of each resource to those that
 //! are needed. Anti-entropy brings its write anyway. Not here: the division of the node's memory
 //! among its shards, which the driver reports as [`HintLimits`].
 
 use ringdove_protocol::causality::{Delta, Value};
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::MemberNumber;
-use ringdove_protocol::wire::WriteBatch;
 
 use super::Hints;
 use crate::shard::Shard;
@@ -29,7 +27,7 @@ const PACKED_BYTES: u64 = 48;
 pub struct HintLimits {
     /// The most for kept hints.
     pub kept: u64,
-    /// Beyond this, only hints that a write needs for its level are kept.
+    /// Beyond this, only hints that a write needs are kept.
     pub optional: u64,
     /// The most for hints that are being delivered.
     pub in_flight: u64,
@@ -68,25 +66,11 @@ pub struct DeclinedHints {
     pub at_headroom: u64,
 }
 
-/// Whether a write can meet its level without a hint.
+/// Whether a write can succeed without a hint. It needs only those that its coordinator keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::shard) enum Priority {
+pub(super) enum Priority {
     Optional,
     Needed,
-}
-
-impl Priority {
-    /// The priority of the hints in a batch.
-    ///
-    /// A fallback reports no values, so a batch of hints has no other use for its `overwrites` flag.
-    pub(super) fn of(batch: &WriteBatch) -> Self {
-        if batch.overwrites { Priority::Needed } else { Priority::Optional }
-    }
-
-    /// Makes a batch into hints of this priority for the replica `owed_to`.
-    pub(in crate::shard) fn mark(self, batch: WriteBatch, owed_to: MemberNumber) -> WriteBatch {
-        WriteBatch { owed_to: Some(owed_to), overwrites: self == Priority::Needed, ..batch }
-    }
 }
 
 /// What new hints would take.

@@ -43,7 +43,7 @@ use limits::{HINT_OVERHEAD, Size};
 const UNREADABLE_HINT_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) use index::Hints;
-pub(super) use limits::Priority;
+use limits::Priority;
 pub use limits::{DeclinedHints, HintLimits, HintMemory};
 
 /// How many of a key's latest hints are checked for whether a new hint supersedes them.
@@ -103,14 +103,13 @@ impl Hints {
         owed_to: MemberNumber,
         batch: WriteBatch,
     ) {
-        let priority = Priority::of(&batch);
         let deltas = batch.deltas;
         let declines =
             |(key, delta): &(Key, _)| self.reason_to_decline(core, head.slot, owed_to, key, delta);
         if let Some(decline) = deltas.iter().find_map(declines) {
             return core.send(from, head, PeerMessage::Declined(decline));
         }
-        if !self.admits(core, Size::of_deltas(&deltas), priority) {
+        if !self.admits(core, Size::of_deltas(&deltas), Priority::Optional) {
             return core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
         }
         // The deltas stay out of this node's entries and clocks. This node is not a replica of the
@@ -122,7 +121,7 @@ impl Hints {
                 core.apply(head.slot, &key, delta);
             }
         }
-        // The coordinator counts the hint toward its quorum, so it must be durable first.
+        // The coordinator may count the hint for its level, so it must be durable first.
         core.when_synced(AfterFsync::HintKept(from, head));
         // The replica may be reachable from here although the coordinator cannot reach it.
         self.deliver_to(core, owed_to);

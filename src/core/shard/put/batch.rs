@@ -105,7 +105,7 @@ impl Puts {
     pub(super) fn hand_over(&mut self, core: &mut Core, id: u64, mut put: PutRequest) {
         self.waiting.remove(id);
         let Some(reply_to) = put.reply_to.take() else { return };
-        let mut write = write_with(&put.key, (put.level, !put.acks.is_sloppy()), put.options, 0);
+        let mut write = write_with(&put.key, (put.level, !put.acks.takes_hints()), put.options, 0);
         if let Some((_, value)) = put.delta.values.pop() {
             write.ttl = value.meta.expires_at().map(|at| Ttl::until(at, core.now.wall_ms));
             (write.put.value, write.put.writer) = (Some(value.bytes), value.meta.writer);

@@ -17,8 +17,7 @@
 //! - Once a dot is minted, the reply is never a `Failure`, because the write may spread.
 //! - The context in the reply covers the write and what it had seen, and no other live value.
 //! - For each write, a fallback stands in for at most one replica.
-//! - Strict writes leave hints too, so that unreachable replicas catch up, but the hints do not
-//!   count toward their quorum.
+//! - A write leaves hints, so that unreachable replicas catch up, also if they do not count for it.
 //!
 //! Not here: the reasons to refuse a write (`plan`), replica set changes (`reconfiguration`), the
 //! second write (`overwrite_round2`), short writes (`short`), relays in other zones (`routes`), the
@@ -29,7 +28,6 @@ mod batch;
 mod context;
 mod dedup_cache;
 mod fast_path;
-mod needed_hints;
 mod overwrite_round2;
 mod plan;
 mod reconfiguration;
@@ -64,14 +62,14 @@ use super::in_flight::waiting::Waiting;
 use super::in_flight::window::Window;
 use super::local_replica::LiveValues;
 use super::local_replica::written::is_second_write;
-use super::quorum::Acks;
 use super::quorum::zones;
+use super::quorum::{Acks, HintRole};
 use super::replies::ReplyTo;
 
 use context::context_after;
 use dedup_cache::DedupCache;
 pub(super) use plan::unmet_with_read;
-use plan::{Plan, delete_finds_no_value, delete_needs_replicas, plan_put};
+use plan::{Plan, delete_finds_no_value, plan_put};
 use reconfiguration::retry_replicas;
 use resend::resend_to_late;
 use retries::RetryLookup;
@@ -147,8 +145,6 @@ pub(super) struct PutRequest {
     /// The fallbacks that were asked and have not answered, each with the replica that it stands in
     /// for.
     pending_hints: BTreeMap<MemberNumber, MemberNumber>,
-    /// The fallbacks that had no room for an optional hint.
-    full_fallbacks: Vec<needed_hints::FullFallback>,
     /// The replicas that get the write through a relay, if any do.
     routes: Option<Box<Routes>>,
     /// The deltas of commands, which are sent instead of `delta`.
@@ -205,7 +201,7 @@ impl PutRequest {
         let hint_counts = |(fallback, owed_to)| counts(fallback) && counts(owed_to);
         self.local_pending
             || self.ack_states.iter().any(|(member, state)| is_asked(state) && counts(member))
-            || self.acks.is_sloppy() && self.pending_hints.iter().any(hint_counts)
+            || self.acks.takes_hints() && self.pending_hints.iter().any(hint_counts)
     }
 }
 
@@ -231,9 +227,7 @@ impl Puts {
         earlier: Option<Delta<Value>>,
     ) {
         let finds_no_value = delete_finds_no_value(core, hints, &write.put);
-        let needs_replicas = finds_no_value || delete_needs_replicas(core, &write);
-        let put = &write.put;
-        let token = Token::of(&put.key);
+        let token = Token::of(&write.put.key);
         let slot = token.slot();
         let replica = core.view.as_ref().is_some_and(|view| view.is_replica(slot));
         if finds_no_value && !replica {
@@ -242,6 +236,8 @@ impl Puts {
         // Below its level such a delete would report success, and leave the value on the replicas that
         // it has not reached.
         write.options.available &= !finds_no_value;
+        write.put.strict |= finds_no_value;
+        let put = &write.put;
         let taken = |delta: &Delta<Value>| {
             if replica {
                 !core.is_fenced(slot, &put.key, delta, StoreReason::Write)
@@ -252,29 +248,13 @@ impl Puts {
         // The earlier attempt may carry an actor that has been fenced since. No node accepts such a
         // delta unless it has it already, so the retry gets a new dot instead.
         let earlier = earlier.filter(taken);
-        // Without a replica such a delete cannot be strict, so an available one is short instead.
-        let goes_on_alone = needs_replicas && !replica && write.options.available;
-        write.put.strict |= needs_replicas && !goes_on_alone;
         match plan_put(core, hints, &write, earlier) {
-            Ok(_) if needs_replicas && !replica && !goes_on_alone => {
-                core.refuse(
-                    reply_to,
-                    token,
-                    literal::NoReplicaReachable { level: write.put.level }.build(),
-                );
-            }
-            Ok(plan) => {
-                let plan = Plan { fell_short: plan.fell_short || goes_on_alone, ..plan };
-                self.execute(core, hints, reply_to, write, plan);
-            }
+            Ok(plan) => self.execute(core, hints, reply_to, write, plan),
             // These failures advise --available, which such a delete ignores.
             Err(
                 FailureReason::TooFewReplicasForWrite { .. }
                 | FailureReason::TooFewReplicasInZone { .. },
             ) if finds_no_value => core.refuse(reply_to, token, FailureReason::NoValueToDelete),
-            Err(failure) if needs_replicas => {
-                core.refuse(reply_to, token, failure.without_fallbacks())
-            }
             Err(failure) => core.refuse(reply_to, token, failure),
         }
     }
@@ -348,7 +328,7 @@ impl Puts {
         let ended = earlier.as_ref().is_some_and(is_second_write) && holds(Rule::SecondIsLast);
         let overwrites = put.basis == Basis::Overwrite && !ended;
         let timeout = core.config.timeout(put.timeout_ms);
-        let strict = put.strict;
+        let hint_role = HintRole::of((put.level, put.strict), options);
         let operation = put.operation;
         let reserved = earlier.is_none().then(|| versions::reserve_dot(core, &put.key)).flatten();
         // A retry that finds its first attempt is no new write, and commands note their own events.
@@ -429,14 +409,13 @@ impl Puts {
             delta,
             dot,
             siblings: u16::try_from(live.values.max(uncovers.into())).unwrap_or(u16::MAX),
-            acks: Acks::new(needed, strict),
+            acks: Acks::new(needed, hint_role),
             deadline,
             began: core.now.elapsed,
             local_pending: true,
             ack_states: BTreeMap::new(),
             unused_fallbacks: fallbacks.filter(|_| leaves_hints).collect(),
             pending_hints: BTreeMap::new(),
-            full_fallbacks: Vec::new(),
             routes: None,
             batch,
             versions,
@@ -613,7 +592,6 @@ impl Puts {
     /// Takes the next step of a write: starts its second write, answers the client, or lets it
     /// wait.
     fn advance(&mut self, core: &mut Core, id: u64, mut put: PutRequest) {
-        needed_hints::send_needed_hints(core, id, &mut put);
         let is_short = !put.acks.is_met() && put.goes_on_short(core);
         put.fell_short |= is_short;
         let has_enough = put.acks.is_met() || is_short;

@@ -146,7 +146,6 @@ pub(super) fn reset_acks(core: &Core, view: &View, put: &mut PutRequest, timeout
     put.ack_states.clear();
     put.clocks.clear();
     put.pending_hints.clear();
-    put.full_fallbacks.clear();
     put.to_retry.clear();
     put.routes = None;
     (put.local_pending, put.applied_while_copying) = (true, false);

@@ -15,7 +15,8 @@ use ringdove_protocol::wire::{
 use super::value_bytes;
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
-use crate::shard::quorum::zones::{is_in_scope, replicas_in_scope, replicas_needed};
+use crate::shard::quorum::HintRole;
+use crate::shard::quorum::zones::{replicas_in_scope, replicas_needed};
 
 /// A write that has passed all checks.
 pub(super) struct Plan {
@@ -63,6 +64,10 @@ pub(super) fn plan_put(
     }
     let needed = needed_for_put(view, token, (put.level, put.strict), *options)
         .map_err(|reason| reason.with_unmet_level(UnmetLevel::Write))?;
+    // Replicas that seem up have not taken the write, and this node could only keep hints.
+    if !replica && HintRole::of((put.level, put.strict), *options) == HintRole::None {
+        return Err(literal::NoReplicaReachable { level: put.level }.build());
+    }
     let seen = match &earlier {
         // A retry keeps the context of its first attempt. A fresh one could cover values that were
         // written since.
@@ -102,22 +107,6 @@ pub(super) fn delete_finds_no_value(core: &Core, hints: &Hints, put: &Put) -> bo
     }
 }
 
-/// Whether a sloppy write is a delete without a context for which no fallback may count, although this
-/// node has a value to remove. Only a replica can name the values that it has missed. So fallbacks are
-/// its last resort, if too few replicas have been up for a while.
-pub(super) fn delete_needs_replicas(core: &Core, write: &Write) -> bool {
-    let Write { put, options, .. } = write;
-    if !deletes_what_it_finds(put) || put.strict {
-        return false;
-    }
-    let view = core.view.as_ref().expect("admitted only with a ring");
-    let slot = Token::of(&put.key).slot();
-    let up = replicas_in_scope(view, slot, *options).filter(|it| view.is_up(*it)).count();
-    core.is_reconnecting()
-        || view.is_replica(slot)
-            && replicas_needed(view, slot, put.level, *options).is_ok_and(|needed| up >= needed)
-}
-
 /// The levels that a write cannot meet if the read that it begins with has failed.
 pub(in crate::shard) fn unmet_with_read(
     view: &View,
@@ -141,21 +130,14 @@ fn needed_for_put(
     let slot = token.slot();
     let needed = replicas_needed(view, slot, level, options)?;
     let replicas = replicas_in_scope(view, slot, options).filter(|it| view.is_up(*it)).count();
-    // This node's disk is enough for an available write, but its hints are not for a strict one.
-    if replicas >= needed || options.available && (view.is_replica(slot) || !strict) {
-        return Ok(needed);
-    }
-    // Too few replicas are up. In a sloppy quorum, fallbacks that keep a hint make up for them.
-    let fallbacks = view.ring.fallbacks(token).into_iter();
-    let fallbacks =
-        fallbacks.filter(|it| view.is_up(*it) && is_in_scope(view, options, *it)).count();
-    let enough = replicas + fallbacks >= needed;
-    if enough && !strict {
+    // This node's disk is enough for an available write, and for one that hints may stand in for.
+    let takes_hints = HintRole::of((level, strict), options) != HintRole::None;
+    if replicas >= needed || takes_hints || options.available && view.is_replica(slot) {
         return Ok(needed);
     }
     // Failing here, before a dot is minted, lets the client know that nothing was written.
-    Err(literal::TooFewReplicasForWrite { level, needed, reachable: replicas, fallbacks, strict }
-        .build())
+    let reachable = replicas;
+    Err(literal::TooFewReplicasForWrite { level, needed, reachable, fallbacks: 0, strict }.build())
 }
 
 /// Returns the causal context of a new write: the dots that it replaces.

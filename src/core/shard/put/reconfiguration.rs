@@ -163,8 +163,7 @@ impl Puts {
         if !matches!(put.ack_states.get(&from), Some(AckState::Pending | AckState::Late)) {
             return self.on_peer_lost(core, id, put, from);
         }
-        // The write is on that node's disk, which is as good as a hint. So it counts for a sloppy
-        // quorum, but not for a strict one.
+        // The write is on that node's disk, which is as good as a hint.
         if put.is_in_scope(core, from) {
             put.acks.add_fallback(from, Some(from));
         }

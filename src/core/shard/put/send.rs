@@ -1,16 +1,16 @@
-//! Sending a write to the replicas, and to fallbacks that keep a hint for unreachable replicas (a
-//! sloppy quorum).
+//! Sending a write to the replicas, and to fallbacks that keep a hint for unreachable replicas.
 //!
 //! Invariant: for each write, a fallback stands in for at most one replica. A member whose lanes
 //! are full misses a write as if it were down, unless the level cannot be met without such members.
 
 use ringdove_protocol::ring::{MemberNumber, View};
-use ringdove_protocol::wire::{KeepHint, Payload, PeerMessage, Relay, Store, StoreReason};
+use ringdove_protocol::wire::{
+    KeepHint, Payload, PeerMessage, Relay, Store, StoreReason, WriteBatch,
+};
 
 use super::routes::Routes;
 use super::{AckState, PutRequest, ack_counts, delta_bytes};
 use crate::shard::core::Core;
-use crate::shard::hints::Priority;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::replies::Head;
 
@@ -63,7 +63,7 @@ pub(super) fn replicate(
             });
     }
     // A coordinating fallback already keeps a hint for every replica. It asks other fallbacks only
-    // for as many more disks as the level needs.
+    // for as many more disks as the level would have given.
     let wanted = if replica { replica_set.len() } else { usize::from(put.acks.needed()) - 1 };
     let mut unavailable = replica_set;
     unavailable.retain(|member| put.ack_states.get(member) == Some(&AckState::Unavailable));
@@ -127,7 +127,11 @@ pub(super) fn send_hint(core: &mut Core, id: u64, put: &mut PutRequest, owed_to:
         };
         if core.view.as_ref().is_some_and(fits) && !must_miss(core, put, fallback) {
             let hint = match put.as_batch() {
-                Some(batch) => Payload::WriteBatch(Priority::Optional.mark(batch, owed_to)),
+                Some(batch) => Payload::WriteBatch(WriteBatch {
+                    owed_to: Some(owed_to),
+                    overwrites: false,
+                    ..batch
+                }),
                 None => PeerMessage::KeepHint(KeepHint {
                     owed_to,
                     key: put.key.clone(),

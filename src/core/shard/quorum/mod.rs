@@ -3,9 +3,7 @@
 //! Invariants:
 //!
 //! - A node counts once, however often it answers.
-//! - A strict write counts only replicas. A sloppy write also counts fallbacks that keep a hint.
-//! - A replica and the fallbacks that stand in for it count once together, because a fallback drops
-//!   its hint as soon as the replica has the write.
+//! - Only replicas count for a level above `one`, because reads do not see hints ([`HintRole`]).
 //!
 //! Not here: waiting, timers, and the choice of nodes to ask (`put`).
 
@@ -15,7 +13,7 @@ use std::collections::BTreeMap;
 
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::rules::{Rule, holds};
-use ringdove_protocol::wire::{FailureReason, Level, literal};
+use ringdove_protocol::wire::{FailureReason, Level, Options, literal};
 
 /// Returns how many of a key's replicas a level needs, or a failure if the key has too few.
 pub(super) fn replicas_needed(level: Level, replicas: usize) -> Result<usize, FailureReason> {
@@ -26,11 +24,35 @@ pub(super) fn replicas_needed(level: Level, replicas: usize) -> Result<usize, Fa
     Err(literal::LevelTooHigh { level, needed, replicas }.build())
 }
 
+/// What a hint on a fallback does for the answer to a write. It is delivered in any case.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum HintRole {
+    /// Nothing: the write needs replicas.
+    None,
+    /// It lets an available write succeed, with a short answer.
+    Short,
+    /// It meets the level, which is `one`.
+    Level,
+}
+
+impl HintRole {
+    /// The role for a write at this level, which may be strict.
+    pub(super) fn of((level, strict): (Level, bool), options: Options) -> Self {
+        if !holds(Rule::StrictOwners) || !strict && level.is_one() {
+            HintRole::Level
+        } else if !strict && options.available {
+            HintRole::Short
+        } else {
+            HintRole::None
+        }
+    }
+}
+
 /// The acknowledgements of one write.
 #[derive(Debug, Clone)]
 pub(super) struct Acks {
     needed: usize,
-    strict: bool,
+    hint_role: HintRole,
     /// The replicas that have acknowledged the write, without duplicates.
     replicas: Vec<MemberNumber>,
     /// The fallbacks that keep a hint, each with the replica that it stands in for. `None` marks a
@@ -40,8 +62,8 @@ pub(super) struct Acks {
 
 impl Acks {
     /// Starts the count for a write that `needed` nodes must acknowledge.
-    pub(super) fn new(needed: usize, strict: bool) -> Self {
-        Acks { needed, strict, replicas: Vec::new(), fallbacks: BTreeMap::new() }
+    pub(super) fn new(needed: usize, hint_role: HintRole) -> Self {
+        Acks { needed, hint_role, replicas: Vec::new(), fallbacks: BTreeMap::new() }
     }
 
     /// Forgets all acknowledgements, for a write that is sent anew.
@@ -93,9 +115,9 @@ impl Acks {
         saturating_u8(self.replicas.len())
     }
 
-    /// How many fallbacks keep a hint of the write.
+    /// How many fallbacks keep a hint of the write that counts for its level.
     pub(super) fn fallbacks(&self) -> u8 {
-        saturating_u8(self.fallbacks.len())
+        if self.hint_role == HintRole::Level { saturating_u8(self.fallbacks.len()) } else { 0 }
     }
 
     /// How many nodes must have the write.
@@ -103,31 +125,31 @@ impl Acks {
         saturating_u8(self.needed)
     }
 
-    /// Whether fallbacks count.
-    pub(super) fn is_sloppy(&self) -> bool {
-        !self.strict || !holds(Rule::StrictOwners)
+    /// Whether a hint can make the write succeed.
+    pub(super) fn takes_hints(&self) -> bool {
+        self.hint_role != HintRole::None
     }
 
-    /// Whether at least one node has the write that counts for its level.
+    /// Whether a replica has the write, or a fallback that may stand in for one.
     pub(super) fn has_any(&self) -> bool {
-        self.counted() > 0
+        self.disks() > 0
     }
 
     /// The replicas and fallbacks that a short reply names: only those that count, and together
     /// fewer than are needed. That is how a client recognizes such a reply.
     pub(super) fn below_level(&self) -> (u8, u8) {
-        let total = saturating_u8(self.counted()).min(self.needed().saturating_sub(1));
+        let total = saturating_u8(self.disks()).min(self.needed().saturating_sub(1));
         let replicas = self.replicas().min(total);
         (replicas, total - replicas)
     }
 
     /// Whether enough nodes have the write for its level.
     pub(super) fn is_met(&self) -> bool {
-        self.counted() >= self.needed
+        self.replicas.len() + usize::from(self.fallbacks()) >= self.needed
     }
 
-    fn counted(&self) -> usize {
-        let fallbacks = if self.is_sloppy() { self.fallbacks.len() } else { 0 };
+    fn disks(&self) -> usize {
+        let fallbacks = if self.takes_hints() { self.fallbacks.len() } else { 0 };
         self.replicas.len() + fallbacks
     }
 }
@@ -149,7 +171,7 @@ mod tests {
     #[test]
     fn a_node_counts_once() {
         let twice = || {
-            let mut acks = Acks::new(2, false);
+            let mut acks = Acks::new(2, HintRole::None);
             acks.add_replica(A);
             acks.add_replica(A);
             acks.is_met()
@@ -159,44 +181,20 @@ mod tests {
     }
 
     #[test]
-    fn strict_counts_replicas_only() {
-        let with = |strict| {
-            let mut acks = Acks::new(2, strict);
-            acks.add_replica(A);
+    fn a_hint_meets_only_level_one_and_makes_an_available_write_short() {
+        let available = Options::NONE.with_available(true);
+        let on_a_hint = |level: Level, strict, options| {
+            let mut acks = Acks::new(level.needed(3), HintRole::of((level, strict), options));
             acks.add_fallback(F, Some(B));
-            acks.is_met()
-        };
-        assert!(with(false));
-        assert!(!with(true));
-        assert!(without(Rule::StrictOwners, || with(true)));
-        let mut acks = Acks::new(2, true);
-        acks.add_replica(A);
-        acks.add_replica(B);
-        assert!(acks.is_met());
-    }
-
-    #[test]
-    fn two_fallbacks_for_one_replica_count_once() {
-        let mut acks = Acks::new(3, false);
-        acks.add_replica(A);
-        acks.add_fallback(F, Some(B));
-        acks.add_fallback(MemberNumber(8), Some(B));
-        assert!(!acks.is_met(), "both let go of their hints once the replica has it");
-    }
-
-    #[test]
-    fn a_replica_and_its_fallback_count_once() {
-        for late in [false, true] {
-            let mut acks = Acks::new(3, false);
+            let alone = (acks.has_any(), acks.is_met());
             acks.add_replica(A);
-            if late {
-                acks.add_fallback(F, Some(B));
-                acks.add_replica(B);
-            } else {
-                acks.add_replica(B);
-                acks.add_fallback(F, Some(B));
-            }
-            assert!(!acks.is_met(), "the fallback lets go of its hint once the replica has it");
-        }
+            (alone, acks.is_met())
+        };
+        assert_eq!(on_a_hint(Level::Quorum, false, Options::NONE), ((false, false), false));
+        assert_eq!(on_a_hint(Level::Quorum, false, available), ((true, false), false));
+        assert_eq!(on_a_hint(Level::Quorum, true, available), ((false, false), false));
+        assert_eq!(on_a_hint(Level::One, false, Options::NONE), ((true, true), true));
+        assert_eq!(on_a_hint(Level::One, true, Options::NONE), ((false, false), true));
+        assert!(without(Rule::StrictOwners, || on_a_hint(Level::Quorum, false, Options::NONE).1));
     }
 }

@@ -176,7 +176,7 @@ fn a_key_that_is_written_all_the_time_has_one_hint() {
     let mut cluster = Cluster::new(Plan { nodes: 4, ..Plan::default() });
     cluster.stop(3);
     for request in 0..200 {
-        let put = Put { basis: Basis::Overwrite, level: Level::All, ..put("k", 1) };
+        let put = Put { basis: Basis::Overwrite, level: Level::Quorum, ..put("k", 1) };
         cluster.client(1, frame(request, put));
         cluster.settle();
     }
@@ -194,7 +194,7 @@ fn a_fallback_that_becomes_a_replica_applies_its_hints_gradually() {
     let mut cluster = Cluster::new(Plan { nodes: 4, ..Plan::default() });
     cluster.stop(3);
     for request in 0..HINTS {
-        let put = Put { level: Level::All, ..put(&format!("k{request}"), 1) };
+        let put = Put { level: Level::Quorum, ..put(&format!("k{request}"), 1) };
         cluster.client(1, frame(request, put));
         cluster.settle();
     }
@@ -217,7 +217,7 @@ fn with_hints() -> Cluster {
     let mut cluster = Cluster::new(plan);
     cluster.stop(3);
     for request in 0..20 {
-        let put = Put { level: Level::All, ..put(&format!("k{request}"), 1) };
+        let put = Put { level: Level::Quorum, ..put(&format!("k{request}"), 1) };
         cluster.client(1, frame(request, put));
         cluster.settle();
     }

@@ -78,7 +78,7 @@ function banner({ health, waiting, missing, sentences: [headline = ''], partitio
     available.length > 0 && `Reads and writes go on without a quorum in the available bucket${available.length > 1 ? 's' : ''} ${available.join(', ')}.`,
     local,
     `${available.length ? 'In other buckets, a' : 'A'} key without a quorum can be read at level \`one\` or with \`--available\`, if one of its replicas is reachable.`,
-    'A write that is not strict succeeds if enough nodes can stand in for the missing replicas.',
+    'The same goes for writes, which another node can also keep as hints.',
   ].filter(Boolean).join(' '));
 }
 

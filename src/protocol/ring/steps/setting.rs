@@ -196,12 +196,6 @@ fn check_policy_under(copies: &Copies, policy: &BucketPolicy) -> Result<(), Refu
             return refused(what, "use a lower level, or `all`");
         }
     }
-    if policy.strict && policy.local && !copies.is_by_zone() {
-        return refused(
-            "writes cannot be both strict and local unless copies are counted by zone",
-            "leave out --strict or --local, or count them first: `ringdove apply copies ZONE=NUMBER ...`",
-        );
-    }
     Ok(())
 }
 
@@ -271,7 +265,6 @@ mod tests {
             (BucketPolicy { read_level: Level::Count(4), ..plain }, "replication factor of 3"),
             (BucketPolicy { write_level: Level::Count(0), ..plain }, "of 0"),
             (BucketPolicy { ttl_ms: Some(0), ..plain }, "of 0"),
-            (BucketPolicy { strict: true, local: true, ..plain }, "counted by zone"),
         ] {
             let refusal = apply(&ring, set("a", policy)).expect_err("a refusal");
             assert!(refusal.what.contains(why), "{refusal}");

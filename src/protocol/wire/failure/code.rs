@@ -12,7 +12,7 @@ pub enum FailureCode {
     Refused,
     /// The causal context belongs to another key, or was altered.
     BadContext,
-    /// Fewer replicas (or fallbacks, if they count) are reachable than the level needs.
+    /// Fewer replicas are reachable than the level needs.
     LevelNotMet,
     /// The node has too many requests in flight; try again later.
     Overloaded,

@@ -124,8 +124,8 @@ pub enum FailureReason {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         unmet: Option<UnmetLevel>,
     },
-    /// The write is both strict and local. That promises nothing while the replicas are not counted
-    /// by zone.
+    /// The write is both strict and local. A node of 0.1.4 refuses that while the replicas are not
+    /// counted by zone.
     StrictLocalWrite,
     /// A retry names the operation ID of a different write of the same key.
     OperationIdReused,
@@ -198,7 +198,7 @@ pub enum FailureReason {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         unmet: Option<UnmetLevel>,
     },
-    /// Too few replicas and fallbacks are reachable for the level of a write.
+    /// Too few replicas are reachable for the level of a write.
     #[non_exhaustive]
     TooFewReplicasForWrite {
         /// The level of the request.
@@ -207,9 +207,9 @@ pub enum FailureReason {
         needed: usize,
         /// The number of replicas that are reachable.
         reachable: usize,
-        /// The number of fallbacks that are reachable.
+        /// The number of fallbacks that are reachable. Only a node of 0.1.4 counts them.
         fallbacks: usize,
-        /// Whether the write was strict, so that fallbacks did not count.
+        /// Whether the write was strict, so that hints could not keep it if it were available.
         strict: bool,
         /// Which level of the request that is.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -405,24 +405,6 @@ impl FailureReason {
         match message.split_once("; nothing was changed; ") {
             Some((problem, remedy)) => RingRequest::Change.refused(problem, remedy),
             None => Self::other(FailureCode::Refused, message),
-        }
-    }
-
-    /// The refusal of a write for which no fallback can count, although its client has allowed them. It
-    /// must not advise a sloppy quorum.
-    #[doc(hidden)]
-    pub fn without_fallbacks(self) -> Self {
-        match self {
-            FailureReason::TooFewReplicasForWrite { level, needed, reachable, unmet, .. } => {
-                FailureReason::TooFewReplicasForRead {
-                    level,
-                    needed,
-                    reachable,
-                    catching_up: false,
-                    unmet,
-                }
-            }
-            other => other,
         }
     }
 

@@ -258,20 +258,9 @@ impl FailureReason {
                 }
                 full(problem, effect_of_read(*unmet), lower_or_wait(*unmet, *needed))
             }
-            Self::TooFewReplicasForWrite { level, needed, reachable, fallbacks, strict, unmet } => {
-                let mut problem = too_few_reachable(*unmet, *level, *needed, *reachable);
-                if !strict && *fallbacks > 0 {
-                    let plural = if *fallbacks == 1 { "" } else { "s" };
-                    problem.push_str(&format!(", plus {fallbacks} fallback{plural}"));
-                }
-                let mut remedy = lower_or_wait(*unmet, *needed);
-                if *strict
-                    && *unmet != Some(UnmetLevel::Fixed)
-                    && reachable.saturating_add(*fallbacks) >= *needed
-                {
-                    remedy.push_str("; without --strict, fallbacks count too");
-                }
-                full(problem, NOT_WRITTEN, remedy)
+            Self::TooFewReplicasForWrite { level, needed, reachable, unmet, .. } => {
+                let problem = too_few_reachable(*unmet, *level, *needed, *reachable);
+                full(problem, NOT_WRITTEN, lower_or_wait(*unmet, *needed))
             }
             Self::TooFewReplicasInZone { zone, level, needed, replicas, unmet } => {
                 let name = level_name(*unmet);

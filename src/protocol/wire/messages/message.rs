@@ -84,8 +84,8 @@ pub struct Put {
     pub basis: Basis,
     /// How many nodes must have the write on their disks before it is acknowledged.
     pub level: Level,
-    /// Whether only replicas count for the level. Otherwise fallbacks that keep a hint count, too
-    /// (a sloppy quorum).
+    /// Whether the write needs a replica even at level `one` or if it is available. Otherwise a hint
+    /// on a fallback is enough for those.
     pub strict: bool,
     /// The client's ID for this write, the same for every attempt.
     pub operation: u128,
@@ -106,7 +106,7 @@ pub enum Basis {
     /// No values: the write becomes a sibling of the present ones.
     Blind,
     /// The values on the coordinator and on the replicas that count for the level. If all writes
-    /// use a strict quorum, these include all that were acknowledged before the write began.
+    /// use a quorum, these include all that were acknowledged before the write began.
     Overwrite,
     /// Exactly the values that this causal context covers.
     Context(Bytes),
@@ -134,7 +134,7 @@ pub struct PutReply {
     pub context: Bytes,
     /// How many replicas have made the write durable.
     pub owners: u8,
-    /// How many fallbacks have made it durable as a hint for unreachable replicas.
+    /// How many fallbacks stand in for replicas with a durable hint: at level `one`, or in a short reply.
     pub fallbacks: u8,
     /// How many acknowledgements the level requires.
     pub needed: u8,
@@ -150,15 +150,17 @@ impl PutReply {
         self.outcome == Outcome::Ok && self.owners.saturating_add(self.fallbacks) < self.needed
     }
 
-    /// Why the outcome is unknown, in English. `confirmed` is the number of nodes that count for the
-    /// level, and `nodes` is what the front calls them.
+    /// Why the outcome is unknown, in English.
     #[doc(hidden)]
-    pub fn why_unknown(&self, confirmed: u8, nodes: &str) -> String {
-        if confirmed < self.needed {
-            format!("{confirmed} of {} {nodes} confirmed the write in time", self.needed)
+    pub fn why_unknown(&self) -> String {
+        if self.owners < self.needed {
+            format!(
+                "{} of {} required replicas confirmed the write in time",
+                self.owners, self.needed
+            )
         } else {
             // For example, an overwrite or a delete has not replaced all older values yet.
-            "enough nodes confirmed the write, but it was not completed in time".to_owned()
+            "enough replicas confirmed the write, but it was not completed in time".to_owned()
         }
     }
 }

@@ -102,8 +102,6 @@ pub enum SideEffect {
         /// Whether the caller may repeat the write after an unknown outcome, without replacing a
         /// value that was written in between.
         repeatable: bool,
-        /// Whether only replicas count for the level.
-        strict: bool,
     },
     /// The ring.
     Ring,
@@ -198,13 +196,13 @@ fn get_spec(Read { get, options }: &Read) -> RequestSpec<'_> {
 
 #[inline]
 fn put_spec(Write { put, options, .. }: &Write) -> RequestSpec<'_> {
-    let Put { ref key, ref value, level, strict, operation, timeout_ms, forwarded, .. } = *put;
+    let Put { ref key, ref value, level, operation, timeout_ms, forwarded, .. } = *put;
     // A repeated overwrite would also replace what others wrote after the first attempt.
     let repeatable = put.basis != Basis::Overwrite;
     RequestSpec {
         role: HeaderSpec::WRITE.role,
         scope: Scope::Key(Keyed { key, level, timeout_ms, forwarded, options: *options }),
-        effect: SideEffect::Write { operation, repeatable, strict },
+        effect: SideEffect::Write { operation, repeatable },
         bytes: key.as_bytes().len() + value.as_ref().map_or(0, |value| value.len()),
         epoch: EpochRule::ReplicaSet,
         label: if value.is_some() { HeaderSpec::WRITE.label } else { MetricLabel::Delete },
@@ -222,7 +220,7 @@ fn operation_keyed(operation: &Operation) -> Keyed<'_> {
 }
 
 fn operation_spec(operation: &Operation) -> RequestSpec<'_> {
-    let Operation { ref key, strict, ref action, .. } = *operation;
+    let Operation { ref key, ref action, .. } = *operation;
     let scope = Scope::Key(operation_keyed(operation));
     match action {
         Action::Watch(watch) => RequestSpec {
@@ -239,7 +237,7 @@ fn operation_spec(operation: &Operation) -> RequestSpec<'_> {
             role: RequiredRole::Write,
             scope,
             // A renewal writes no value, so a repeated one replaces none.
-            effect: SideEffect::Write { operation: 0, repeatable: true, strict },
+            effect: SideEffect::Write { operation: 0, repeatable: true },
             bytes: key.as_bytes().len(),
             epoch: EpochRule::ReplicaSet,
             label: MetricLabel::Put,
@@ -248,7 +246,7 @@ fn operation_spec(operation: &Operation) -> RequestSpec<'_> {
             let (bytes, epoch) = (key.as_bytes().len() + commands.size(), EpochRule::ReplicaSet);
             if commands.writes() {
                 let repeatable = commands.is_repeatable();
-                let effect = SideEffect::Write { operation: 0, repeatable, strict };
+                let effect = SideEffect::Write { operation: 0, repeatable };
                 let erases = commands.history().is_some_and(|it| it.erases());
                 return RequestSpec {
                     role: if erases { RequiredRole::Admin } else { RequiredRole::Write },
@@ -332,7 +330,7 @@ fn cluster_spec(request: &ClusterRequest) -> RequestSpec<'_> {
             return RequestSpec {
                 role: RequiredRole::Write,
                 scope: Scope::Bucket(&request.bucket),
-                effect: SideEffect::Write { operation: 0, repeatable: false, strict: false },
+                effect: SideEffect::Write { operation: 0, repeatable: false },
                 bytes: request.keys.iter().map(|key| key.len()).sum(),
                 epoch: EpochRule::Ring,
                 label: MetricLabel::Delete,

@@ -61,7 +61,7 @@ pub enum Action {
 }
 
 impl Operation {
-    /// An operation with a sloppy quorum and the node's default timeout.
+    /// An operation with a quorum and the node's default timeout.
     pub fn new(key: Key, action: Action) -> Self {
         Operation {
             key,

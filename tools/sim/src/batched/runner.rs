@@ -74,14 +74,19 @@ impl CommandRunner for ObservedRunner {
                 source: Source::Owners,
             }),
             (Request::Put(_), _) => {
-                // A batched reply does not say who has the write, and a sloppy one may rest on hints.
-                let may_use_hints = ring.members.len() > copies && !tap.is_strict;
-                let fallbacks = if may_use_hints { needed } else { 0 };
+                // A batched reply does not say who has the write. It may rest on hints at level one, and
+                // if it is available, in which case it is short.
+                let takes_hints = ring.members.len() > copies && !tap.is_strict;
+                let (owners, fallbacks) = match takes_hints {
+                    true if level.is_one() => (0, needed),
+                    true if terms.available => (0, needed.saturating_sub(1)),
+                    _ => (needed, 0),
+                };
                 Response::PutReply(PutReply {
                     outcome: Outcome::Ok,
                     dot: None,
                     context: Bytes::new(),
-                    owners: needed - fallbacks,
+                    owners,
                     fallbacks,
                     needed,
                     siblings: 0,

@@ -183,8 +183,9 @@ impl<'a> OfKey<'a> {
         // A reset that found nothing must have passed on the earlier one to which it owes that.
         let has_seen = reset.shows(added) && is_settled || self.follows(reset, added);
         // A reset that only a hint or a restored disk had may come too late for an inheritance.
-        let may_be_late =
-            is_increment(added) && self.run.inherits && !(reset.strict && self.run.disks_kept);
+        let may_be_late = is_increment(added)
+            && self.run.inherits
+            && !((reset.strict || reset.has_quorum()) && self.run.disks_kept);
         self.key.is_reset_by(cell, reset.deed) && has_seen && !may_be_late
     }
 

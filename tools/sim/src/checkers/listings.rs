@@ -96,7 +96,7 @@ pub(crate) fn check(page: &Page, writes: Writes<'_>, counts: &mut Counts) -> Res
     check_form(page, writes).map_err(|what| broken(what.to_owned()))?;
     // No client deletes the plain key of a run with commands, or gives it a TTL.
     let is_owed = |op: &&Op| {
-        let has_quorum = op.strict && op.quorum_of() == Some(Group::Cluster);
+        let has_quorum = op.quorum_of() == Some(Group::Cluster);
         let is_earlier =
             op.outcome == Outcome::Ok && op.returned.is_some_and(|at| at < page.invoked);
         op.is_put() && has_quorum && is_earlier && page.denies(&writes.history.keys[op.key])

@@ -3,7 +3,7 @@
 //!
 //! - [`lost`]: an acknowledged write is present, or was replaced by a write that had seen it.
 //! - [`resurrection`]: nothing is present that an acknowledged write had replaced.
-//! - [`overwrites`]: a strict quorum overwrite replaces all earlier quorum writes.
+//! - [`overwrites`]: a quorum overwrite replaces all earlier quorum writes.
 //! - [`phantom`]: every value shown was written to that key, and is unchanged.
 //! - [`effect`]: a write reported as failed never has an effect.
 //! - [`convergence`]: replicas end equal, other nodes keep nothing, and all reads agree.

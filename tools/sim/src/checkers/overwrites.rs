@@ -3,8 +3,8 @@
 //! Checks every pair of a write without a context and an earlier write of the same key, if a quorum
 //! of replicas acknowledged both. The earlier write must be gone in the end, whichever node
 //! coordinated the later one and however stale that node was. Only writes that overlap in time may
-//! remain as siblings. The later write must be strict, because a fallback reports no values. Its
-//! quorum may be a local one, if the earlier write is promised to that zone (`promises`).
+//! remain as siblings. The
+//! later write's quorum may be a local one, if the earlier write is promised to that zone (`promises`).
 //!
 //! Retried writes are not checked, because an unobserved attempt may surface later. Neither are
 //! histories with disk rollbacks, because a replica that lost a write cannot report it, unless the
@@ -33,7 +33,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
             op.outcome == Outcome::Ok && is_kept && !op.excused
         };
         let promised: Vec<&Op> = writes.filter(promised).collect();
-        for new in promised.iter().filter(|op| op.basis == Basis::Overwrite && op.strict) {
+        for new in promised.iter().filter(|op| op.basis == Basis::Overwrite) {
             let before = |old: &&&Op| {
                 old.tries == 1 && old.returned.is_some_and(|returned| returned <= new.invoked)
             };

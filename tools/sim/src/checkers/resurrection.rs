@@ -1,7 +1,7 @@
 //! No value comes back after an acknowledged put or delete has replaced it.
 //!
 //! Checks that the final state holds nothing in the causal past of an acknowledged write. Reads
-//! during faults are not checked, because a sloppy read may be stale (`regular` checks quorum
+//! during faults are not checked, because a read below a quorum may be stale (`regular` checks quorum
 //! reads). Neither are retried operations, whose unobserved attempts may surface after a delete as
 //! concurrent values.
 

@@ -21,7 +21,7 @@ use crate::calls::{Call, CallId, Calls, Deed, FIRST_REQUEST, TypedKey, member};
 use crate::cluster::Cluster;
 use crate::event_queue::SimEvent;
 use crate::history::Outcome;
-use crate::mix::{Change, Stage, Target};
+use crate::mix::{Stage, Target};
 use crate::node::{Node, WALL_START_MS};
 use crate::random::SimRng;
 
@@ -153,8 +153,7 @@ impl Callers {
                 && self.rng.chance(CONDITIONAL);
         } else if let Some(stage) = self.stage {
             call.level = if stage.target == Target::NodeAlone { Level::One } else { Level::Quorum };
-            call.strict = stage.target != Target::NodeSloppy;
-            call.awaits_replicas = stage.change == Change::Reconnect;
+            call.strict = stage.target == Target::NodeAlone;
             // A stage has no faults but those that it began with.
             call.is_connected = cluster.network.cut_pairs().is_empty()
                 && cluster.nodes.iter().all(Node::answers)
@@ -216,7 +215,7 @@ impl Callers {
             Target::Others | Target::OthersBesideReader => {
                 (node + 1 + self.rng.index(nodes - 1)) % nodes
             }
-            Target::Node | Target::NodeAlone | Target::NodeSloppy => node,
+            Target::Node | Target::NodeAlone => node,
         }
     }
 

@@ -1,6 +1,6 @@
 //! Checks what a response says about its level, and records it for the checkers of the history.
 //!
-//! - A full answer names as many nodes as its level needs. For a local request, they fit into the
+//! - A full answer names as many replicas as its level needs, or a hint at level `one`. For a local request, they fit into the
 //!   zone.
 //! - Only an available request, or a read at level `one`, gets a short answer.
 //! - An available request is never refused because too few replicas are up, as long as its node is
@@ -11,7 +11,6 @@
 use ringdove_protocol::ring::BucketPolicy;
 use ringdove_protocol::wire::{FailureReason, GetReply, Options, PutReply, Source};
 
-use super::Waiting;
 use crate::cluster::Cluster;
 use crate::history::{Kind, Op, OpId};
 
@@ -19,7 +18,8 @@ use crate::history::{Kind, Op, OpId};
 pub(super) fn check_write(cluster: &mut Cluster, id: OpId, reply: &PutReply) {
     let (replicas_max, needed) = asked_of(cluster, id, reply.needed);
     let op = cluster.history.op(id);
-    let fallbacks = if op.strict { 0 } else { reply.fallbacks };
+    let takes_hints = !op.strict && (op.level.is_one() || reply.is_short());
+    let fallbacks = if takes_hints { reply.fallbacks } else { 0 };
     let counted = usize::from(reply.owners) + usize::from(fallbacks);
     let may_be_short = op.options.available && reply.is_short();
     // In a zone without replicas, a short write may rest on its coordinator's hint.
@@ -82,16 +82,6 @@ pub(super) fn check_refusal(cluster: &mut Cluster, id: OpId, reason: &FailureRea
         let line = cluster.history.describe(id);
         cluster.violate("refusal", format!("{line}: {reason}"));
     }
-}
-
-/// Whether a ring that some node may have had justifies the refusal of a strict local write.
-pub(super) fn may_refuse(cluster: &Cluster, waiting: &Waiting, reason: &FailureReason) -> bool {
-    let op = cluster.history.op(waiting.op);
-    let is_by_zone = || waiting.epochs.iter().all(|epoch| cluster.counts_by_zone_since(*epoch));
-    matches!(reason, FailureReason::StrictLocalWrite)
-        && op.strict
-        && op.options.local
-        && !is_by_zone()
 }
 
 /// Makes the checkers hold an operation to the level and the options of a policy.

@@ -249,13 +249,11 @@ impl Clients {
         let options = Options::NONE
             .with_local(self.options_rng.chance(self.workload.local))
             .with_available(self.options_rng.chance(self.workload.available));
-        // A strict local write is refused unless copies are counted by zone.
-        let may_be_strict = !options.local || nodes[node].ring.counts_by_zone();
         let op = Op { options, ..Op::read(history.next_id(), session, key, node, level, now) };
         if self.workload.renewals > 0.0 && self.ttl_rng.chance(self.workload.renewals) {
             let persists = self.ttl_rng.chance(PERSISTS);
             let deadline = nodes[node].now(now).wall_ms + self.ttl_rng.range(TTL_MS.0, TTL_MS.1);
-            let strict = self.ttl_rng.chance(self.workload.strict) && may_be_strict;
+            let strict = self.ttl_rng.chance(self.workload.strict);
             return Some(Op { kind: Kind::Renew((!persists).then_some(deadline)), strict, ..op });
         }
         let op = Op { by_policy: self.options_rng.chance(self.workload.by_policy), ..op };
@@ -277,7 +275,7 @@ impl Clients {
         };
         let expires = !matches!(kind, Kind::Delete) && self.ttl_rng.chance(self.workload.ttls);
         let ttl_ms = expires.then(|| self.ttl_rng.range(TTL_MS.0, TTL_MS.1));
-        let strict = self.rng.chance(self.workload.strict) && may_be_strict;
+        let strict = self.rng.chance(self.workload.strict);
         self.sent.insert(op.id, Sent { basis: sent, strict, tries: 0 });
         Some(Op { kind, basis, seen, strict, ttl_ms, ..op })
     }

@@ -195,7 +195,6 @@ impl Clients {
                 match failure.code() {
                     DiskFull => cluster.counts.full_refusals += 1,
                     Damaged if may_have_corrupt_value(cluster) => cluster.counts.unreadable += 1,
-                    Refused if levels::may_refuse(cluster, &waiting, &failure) => {}
                     Refused | BadContext | Damaged => {
                         let line = cluster.history.describe(op);
                         cluster.violate("refusal", format!("{line}: {failure}"));

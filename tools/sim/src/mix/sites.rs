@@ -54,7 +54,7 @@ impl Mix {
             false => Copies::Total(self.copies),
         };
         self.workload.by_policy = rng.pick(&[0.0, 0.0, 0.3]);
-        let policy = (self.workload.by_policy > 0.0).then(|| draw_policy(rng, &copies));
+        let policy = (self.workload.by_policy > 0.0).then(|| draw_policy(rng));
         self.sites = Some(Sites {
             between_zones: rng.micros(10_000, 60_000),
             gossip: rng.micros(10_000, 100_000),
@@ -144,11 +144,11 @@ pub(crate) fn draw_copies_by_zone(rng: &mut SimRng, members: &[&str]) -> Copies 
     Copies::ByZone(by_zone)
 }
 
-/// Draws a policy that works with these copies.
-pub(crate) fn draw_policy(rng: &mut SimRng, copies: &Copies) -> BucketPolicy {
+/// Draws the levels and options of a policy.
+pub(crate) fn draw_policy(rng: &mut SimRng) -> BucketPolicy {
     let mut policy = BucketPolicy::default();
     (policy.local, policy.available) = (rng.chance(0.7), rng.chance(0.3));
-    policy.strict = rng.chance(0.6) && (copies.is_by_zone() || !policy.local);
+    policy.strict = rng.chance(0.6);
     policy.read_level = rng.pick(&[Level::Quorum, Level::Quorum, Level::One]);
     policy.write_level = rng.pick(&[Level::Quorum, Level::Quorum, Level::One, Level::All]);
     policy

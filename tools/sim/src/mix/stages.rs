@@ -62,16 +62,14 @@ pub(crate) enum Change {
 /// Where the calls of a stage go, and at which level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Target {
-    /// Any node, at a strict quorum.
+    /// Any node, at a quorum.
     Any,
-    /// Any node but that of the round, at a strict quorum.
+    /// Any node but that of the round, at a quorum.
     Others,
-    /// The node of the round, at a strict quorum.
+    /// The node of the round, at a quorum.
     Node,
     /// The node of the round, at level `one`.
     NodeAlone,
-    /// The node of the round, at a sloppy quorum.
-    NodeSloppy,
     /// One session reads at the node of the round, while the others call the other nodes.
     OthersBesideReader,
 }
@@ -177,16 +175,12 @@ impl Rounds<'_> {
                 self.change(Change::Reconnect).pause(50, 200).calls(
                     (1, 2),
                     INCREMENTS_AND_REMOVALS,
-                    Target::NodeSloppy,
+                    Target::Node,
                 );
             }
             _ => {
                 self.change(Change::LoseWritesTo).calls((2, 3), ADDITIONS, Target::Others);
-                self.change(Change::Suspect).pause(50, 100).calls(
-                    (1, 2),
-                    REMOVALS,
-                    Target::NodeSloppy,
-                );
+                self.change(Change::Suspect).pause(50, 100).calls((1, 2), REMOVALS, Target::Node);
             }
         }
         self.change(Change::Heal).pause(1_000, 1_200).calls((1, 2), READS, Target::Any);

@@ -172,7 +172,7 @@ impl Moves {
             7 => RingChange::Pause,
             8 => RingChange::Abort,
             _ => {
-                let mut policy = rng.chance(0.7).then(|| draw_policy(rng, &ring.copies()));
+                let mut policy = rng.chance(0.7).then(|| draw_policy(rng));
                 if let Some(retention) = ring.policies.retention(DEFAULT_BUCKET) {
                     policy.get_or_insert_default().history_ms = Some(retention.period_ms);
                 }

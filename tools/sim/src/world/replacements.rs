@@ -126,7 +126,7 @@ impl World {
 
     fn wipe(&mut self, node: usize) {
         self.destroy(node);
-        // While a forced epoch has left a key with one replica, a single hint is a sloppy quorum. No
+        // A single hint meets level one. No
         // replica has confirmed such a write, so readiness promises nothing for it.
         let ops = self.cluster.history.ops.iter();
         let in_one_hint = ops.filter(|op| op.needed == 1 && op.replicas == 0);

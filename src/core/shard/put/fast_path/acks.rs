@@ -14,8 +14,8 @@ use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::local_replica::written::{decode_batch, decode_store};
 use crate::shard::put::{AckState, PutRequest, Puts, delta_bytes};
-use crate::shard::quorum::Acks;
 use crate::shard::quorum::zones;
+use crate::shard::quorum::{Acks, HintRole};
 use crate::shard::replies::ReplyTo;
 
 /// How many buffers of finished writes are kept for reuse.
@@ -142,7 +142,8 @@ impl Puts {
             Some(batch) => (batch.key.clone(), batch.deltas[0].1.clone()),
             None => decode_store(frame, core.store.retired()),
         };
-        let mut acks = Acks::new(put.needed.into(), put.strict);
+        let hint_role = HintRole::of((put.level, put.strict), put.options);
+        let mut acks = Acks::new(put.needed.into(), hint_role);
         let state = |(index, member): (usize, &MemberNumber)| {
             let done = put.acked_mask & (1 << index) != 0;
             (*member, if done { AckState::Acked } else { AckState::Pending })
@@ -186,7 +187,6 @@ impl Puts {
             ack_states,
             unused_fallbacks: fallbacks.filter(|_| put.leaves_hints).collect(),
             pending_hints: BTreeMap::new(),
-            full_fallbacks: Vec::new(),
             routes: put.routes,
             batch,
             met_subkeys: false,

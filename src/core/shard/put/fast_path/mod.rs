@@ -112,9 +112,7 @@ fn plan(
     let needed = put.level.needed(counted.copies());
     let room = !core.is_key_memory_full() && core.check_disk(bytes as u64, true).is_ok();
     // Refusals are left to the slow path, which explains them.
-    let counts_by_zone = || core.view.as_ref().is_some_and(|view| view.ring.counts_by_zone());
-    let is_allowed = (!(options.local && put.strict) || counts_by_zone())
-        && (1..=counted.up().len() + 1).contains(&needed);
+    let is_allowed = (1..=counted.up().len() + 1).contains(&needed);
     if !is_allowed || bytes > FAST_PUT_BYTES_MAX || !room {
         return None;
     }
@@ -346,8 +344,6 @@ impl Puts {
             }
         }
         core.metrics.puts += 1;
-        // See `plan::delete_needs_replicas`. On this path enough replicas are up.
-        let needs_replicas = put.value.is_none() && overwrites && holds(Rule::NoBlindRemoval);
         let fast = FastPut {
             leaves_hints: !super::is_expiry(reply_to),
             reply_to,
@@ -355,7 +351,7 @@ impl Puts {
             dot,
             operation: put.operation,
             level: put.level,
-            strict: put.strict || needs_replicas,
+            strict: put.strict,
             options: plan.options,
             overwrites,
             is_delete: put.value.is_none(),

@@ -133,18 +133,16 @@ impl ClusterModel {
     ) {
         let slot = Token::of(&put.key).slot().number();
         let replica = self.replica_set.contains(&turn.at.0);
-        if put.value.is_none() && put.basis == Basis::Overwrite && !put.strict {
-            // Fallbacks count only if too few replicas are up, and there is something to delete.
-            put.strict = match replica {
-                true => {
-                    self.reached(turn, &wire::Put { strict: true, ..put.clone() })
-                        || turn.model.slot(slot).entry(&place(&put.key)).values.is_empty()
-                }
+        let finds_no_value = put.value.is_none()
+            && put.basis == Basis::Overwrite
+            && match replica {
+                true => turn.model.slot(slot).entry(&place(&put.key)).values.is_empty(),
                 false => turn.model.hinted(&put.key).0.is_empty(),
             };
-            if put.strict && !replica {
-                return turn.refusals.push((reply_to, FailureCode::LevelNotMet));
-            }
+        // Hints count only at level one, and only if there is something to delete.
+        put.strict |= !put.level.is_one() || finds_no_value;
+        if put.strict && !replica {
+            return turn.refusals.push((reply_to, FailureCode::LevelNotMet));
         }
         let earlier = earlier.filter(|change| {
             if replica {

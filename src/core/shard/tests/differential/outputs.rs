@@ -362,7 +362,7 @@ impl ClusterModel {
             format!("{:?}, not {expected:?}: {put:?}", reply.outcome)
         })?;
         let counts = (reply.owners.into(), reply.fallbacks.into(), reply.needed.into());
-        let known = (put.replicas.len(), put.fallbacks.len(), put.needed);
+        let known = (put.replicas.len(), put.counted_fallbacks(), put.needed);
         check(counts == known, || format!("{counts:?} have it, not {known:?}: {put:?}"))?;
         check(usize::from(reply.siblings) == put.siblings, || {
             format!("it has {} values, not {}", reply.siblings, put.siblings)

@@ -70,9 +70,12 @@ impl Put {
         self.fallbacks.retain(|_, stands_for| *stands_for != Some(replica));
     }
 
+    pub(super) fn counted_fallbacks(&self) -> usize {
+        if self.strict { 0 } else { self.fallbacks.len() }
+    }
+
     pub(super) fn met(&self) -> bool {
-        let fallbacks = if self.strict { 0 } else { self.fallbacks.len() };
-        self.replicas.len() + fallbacks >= self.needed
+        self.replicas.len() + self.counted_fallbacks() >= self.needed
     }
 }
 

@@ -108,8 +108,7 @@ fn ask_among_silent_peers(world: &mut World, timeout_ms: u32) -> Vec<u64> {
     write.put.level = Level::Quorum;
     write.put.timeout_ms = timeout_ms;
     let operations = [
-        // A sloppy write would go on without the replicas that do not answer.
-        running(add("member")).with_level(Level::Quorum, true),
+        running(add("member")),
         running(Command::Describe),
         running(Command::Version),
         operation(Action::Renew(Renew::for_ms(1_000, Level::Quorum))),

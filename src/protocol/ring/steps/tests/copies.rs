@@ -268,7 +268,6 @@ fn impossible_copies_are_refused() {
         RingChange::Setting(SettingChange::SetPolicy { pattern, policy, edit: None })
     };
     let plain = BucketPolicy::default();
-    let strict_local = policy(BucketPolicy { strict: true, local: true, ..plain });
     let four = BucketPolicy { read_level: Level::Count(4), ..plain };
     let too_many = RingChange::Setting(SettingChange::Copies(Copies::Total(10)));
     let ring = with_copies("aaabbb", "a=2 b=2");
@@ -277,14 +276,13 @@ fn impossible_copies_are_refused() {
         (vec![too_many], "too many"),
         (vec![copies("a=3 c=3")], "no member is in the zone \"c\""),
         (vec![copies("a=3"), leave(1), leave(2), leave(3)], "no member would be left in the zones"),
-        (vec![strict_local.clone(), copies("3")], "policy for \"carts\" would not work"),
         (vec![policy(four), copies("a=3")], "above the replication factor of 3"),
         (vec![policy(BucketPolicy { local: true, ..four })], "most copies in one zone"),
     ] {
         let refusal = apply_changes(&ring, &changes, |_| true).expect_err(why);
         assert!(refusal.what.contains(why), "{refusal}");
     }
-    let changes = [copies("a=3 b=3"), strict_local];
+    let changes = [copies("a=3 b=3"), policy(four)];
     assert!(apply_changes(&ring, &changes, |_| true).is_ok());
     let refusal = apply_changes(&in_zones("aaabbb"), &changes, |_| true).expect_err("a refusal");
     assert!(refusal.what.contains("were aborted"), "{refusal}");
