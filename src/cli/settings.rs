@@ -41,6 +41,7 @@ pub(crate) struct Settings {
     pub fronts: Fronts,
     pub secret_file: Option<PathBuf>,
     pub no_secret: bool,
+    pub non_atomic: bool,
     pub tls_cert: Option<PathBuf>,
     pub tls_key: Option<PathBuf>,
     pub pages: Option<PathBuf>,
@@ -86,6 +87,8 @@ struct File {
     secret_file: Option<PathBuf>,
     #[serde(rename = "no-secret", default, deserialize_with = "switch")]
     no_secret: Option<bool>,
+    #[serde(rename = "non-atomic", default, deserialize_with = "switch")]
+    non_atomic: Option<bool>,
     #[serde(rename = "tls-cert")]
     tls_cert: Option<PathBuf>,
     #[serde(rename = "tls-key")]
@@ -146,6 +149,7 @@ impl Settings {
             fronts: args.fronts.or(file.fronts).map_or_else(Fronts::default, |open| fronts(&open)),
             secret_file: secret_file.or(file.secret_file).map(path).transpose()?,
             no_secret: args.no_secret.or(file.no_secret).unwrap_or(false),
+            non_atomic: args.non_atomic.or(file.non_atomic).unwrap_or(false),
             tls_cert: args.tls_cert.or(file.tls_cert).map(path).transpose()?,
             tls_key: args.tls_key.or(file.tls_key).map(path).transpose()?,
             pages: args.pages.or(file.pages).map(path).transpose()?,
@@ -322,6 +326,7 @@ mod tests {
             fronts = ["native", "redis"]
             secret-file = "s"
             no-secret = true
+            non-atomic = true
             tls-cert = "c"
             tls-key = "k"
             pages = "p"
@@ -350,6 +355,7 @@ mod tests {
             fronts: Fronts { http: false, ..Fronts::default() },
             secret_file: Some("s".into()),
             no_secret: true,
+            non_atomic: true,
             tls_cert: Some("c".into()),
             tls_key: Some("k".into()),
             pages: Some("p".into()),

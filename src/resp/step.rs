@@ -141,6 +141,8 @@ pub struct Settings {
     pub database: i64,
     /// Whether the commands are those of a script, which run where they are translated.
     pub is_in_script: bool,
+    /// Whether the node lets `MSET` and transactions write several keys of an ordinary bucket.
+    pub is_non_atomic: bool,
     /// The commands since `MULTI`.
     pub transaction: Option<Transaction>,
     /// The keys that the next transaction depends on.
@@ -205,6 +207,7 @@ impl Settings {
             bucket: DEFAULT_BUCKET.to_owned(),
             database: 0,
             is_in_script: false,
+            is_non_atomic: false,
             transaction: None,
             watch: None,
             is_closing: false,
@@ -523,6 +526,20 @@ pub fn use_serial_bucket(settings: &Settings) -> String {
         }
         false => format!("{way}: {SERIAL_TRADE_OFF}"),
     }
+}
+
+/// The way out for writes of several keys that keeps the bucket as it is.
+pub const ACCEPT_BATCHES: &str =
+    "start the nodes with --non-atomic, which writes such keys one after the other";
+
+/// The refusal of a write of several keys in an ordinary bucket. `what` names it.
+#[cold]
+pub fn not_atomic(what: &str, settings: &Settings) -> Reply {
+    Reply::Error(format!(
+        "CROSSSLOT {what} is atomic for several keys only in a serial or tagged bucket; nothing was done; \
+         {ACCEPT_BATCHES}, or {}",
+        use_serial_bucket(settings)
+    ))
 }
 
 /// The reply to invalid options.

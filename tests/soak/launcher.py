@@ -127,6 +127,8 @@ def start(nodes: Iterable[Node], seeds: Iterable[Node]) -> None:
         command += ["--data", node.data, "--pages", node.data.parent, *node.flags]
         # Only the test can reach a namespace that it has made.
         environment = os.environ | {"RINGDOVE_NO_SECRET": "yes" if node.namespace else "no"}
+        # Some loads are large batches of writes.
+        environment["RINGDOVE_NON_ATOMIC"] = "yes"
         with (node.home / f"{node.name}.log").open("a") as log:
             node.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)
 

@@ -51,7 +51,8 @@ impl Drop for RealDeadlines {
 
 /// The configuration of a node in this process.
 pub fn node_config(data: impl Into<PathBuf>) -> NodeConfig {
-    NodeConfig { timeout_factor: FACTOR.get(), ..NodeConfig::new(data) }
+    // Many tests fill a bucket with `MSET`, or are about ordered batches.
+    NodeConfig { timeout_factor: FACTOR.get(), non_atomic: true, ..NodeConfig::new(data) }
 }
 
 /// The factor of this test's deadlines.

@@ -152,6 +152,20 @@ pub(crate) struct StartArgs {
         value_parser = switch
     )]
     pub no_secret: Option<bool>,
+    /// Let Redis clients write several keys of an ordinary bucket with MSET or MULTI; others can then
+    /// see a part of such a write
+    #[arg(
+        long,
+        value_name = "yes|no",
+        env = "RINGDOVE_NON_ATOMIC",
+        hide_env = true,
+        hide_possible_values = true,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "yes",
+        value_parser = switch
+    )]
+    pub non_atomic: Option<bool>,
     /// Certificate of this host, for callers that use its name, such as browsers; read again when
     /// it changes
     #[arg(long, value_name = "FILE", env = "RINGDOVE_TLS_CERT", hide_env = true)]

@@ -66,8 +66,9 @@ pub fn reset(settings: &mut Settings, _: &Arguments) -> StepResult {
     let mut channels = std::mem::take(&mut settings.channels);
     channels.subscriptions.clear();
     let (scripts, new) = (settings.scripts.take(), Settings::new(settings.id, settings.operation));
-    let record = settings.record.clone();
-    *settings = Settings { record, login, now_ms, discovery, channels, scripts, ..new };
+    let (record, is_non_atomic) = (settings.record.clone(), settings.is_non_atomic);
+    *settings =
+        Settings { record, login, now_ms, discovery, channels, scripts, is_non_atomic, ..new };
     Ok(Step::Done(Reply::Simple("RESET")))
 }
 

@@ -22,6 +22,7 @@
 //! Invariant: a command's two handlers give the same reply, and leave the same values and
 //! deadlines. `tests/server/redis/handlers.rs` compares them.
 
+mod atomicity;
 mod blocking;
 mod clients;
 mod collection;

@@ -28,7 +28,8 @@ use crate::plan::{
 };
 use crate::reply::Reply;
 use crate::step::{
-    self, Settings, Step, StepResult, newest, number, read, syntax, value, written, wrong_arity,
+    self, Settings, Step, StepResult, newest, not_atomic, number, read, syntax, value, written,
+    wrong_arity,
 };
 
 /// The largest value that `GETSET` writes in a serial operation, which must hold more besides.
@@ -194,8 +195,8 @@ fn get_values(settings: &mut Settings, keys: &[Bytes]) -> StepResult {
     Ok(Step::AskAll(gets, Box::new(move |answers, _| Ok(Step::Done(then(answers)?)))))
 }
 
-/// `MSET key value [key value ...]`. Outside a serial bucket this is not atomic: each key is a separate write, and after
-/// `UNKNOWN` some may be written.
+/// `MSET key value [key value ...]`. Outside a serial bucket, several keys need `--non-atomic`: each is a
+/// separate write, and after `UNKNOWN` some may be written.
 pub fn mset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let (pairs, []) = arguments[1..].as_chunks::<2>() else {
         return Err(wrong_arity("mset"));
@@ -203,6 +204,9 @@ pub fn mset(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     // Concurrent writes of one key have no order, so only the last one is sent.
     let mut seen = HashSet::default();
     let latest = Vec::from_iter(pairs.iter().rev().filter(|pair| seen.insert(&pair[0])));
+    if latest.len() > 1 && !settings.is_non_atomic {
+        return Err(not_atomic("MSET", settings));
+    }
     let distinct = Vec::from_iter(latest.into_iter().rev().flatten().cloned());
     in_pages(settings, &distinct, 2, set_values)
 }

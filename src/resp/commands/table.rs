@@ -5,6 +5,7 @@ use ringdove_protocol::ring::Token;
 use ringdove_protocol::types::MEMBER_BYTES_MAX;
 use ringdove_protocol::wire::KeyAccess;
 
+use super::atomicity::KeyUse;
 use super::failover::{cluster, sentinel};
 use super::unsupported::{reason, refuses_subcommand};
 use super::{
@@ -653,7 +654,17 @@ const HANDLERS: Handlers = Handlers {
 
 /// `EXEC`. Its handler cannot name this table, which names the handler.
 fn exec(settings: &mut Settings, _: &Arguments) -> StepResult {
-    transaction::exec(settings, HANDLERS)
+    transaction::exec(settings, HANDLERS, key_use)
+}
+
+fn key_use(arguments: &Arguments) -> Option<KeyUse<'_>> {
+    let footprint = Footprint::of(arguments);
+    let command = &COMMANDS[footprint.index.filter(|_| footprint.uses_data)?];
+    Some(KeyUse {
+        bucket: rd::named_bucket(command.name, arguments),
+        keys: (command.keys != NONE).then(|| footprint.keys(arguments).collect()),
+        writes: footprint.writes,
+    })
 }
 
 fn client(settings: &mut Settings, arguments: &Arguments) -> StepResult {

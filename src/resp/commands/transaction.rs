@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringdove_protocol::wire::{Command, CommandResult};
 
+use super::atomicity::{FindKeys, check_transaction};
 use crate::multi::Transaction;
 use crate::parse::Arguments;
 use crate::plan::{Batch, Call, Handlers, fetch_calls};
@@ -26,11 +27,16 @@ pub fn multi(settings: &mut Settings, _: &Arguments) -> StepResult {
 }
 
 /// `EXEC`
-pub fn exec(settings: &mut Settings, handlers: Handlers) -> StepResult {
+pub fn exec(settings: &mut Settings, handlers: Handlers, find_keys: FindKeys) -> StepResult {
     let transaction =
         settings.transaction.take().ok_or_else(|| Reply::error("EXEC without MULTI"))?;
     let watch = settings.watch.take();
-    let batch = Batch::new(transaction.into_commands()?, handlers, true);
+    let commands = transaction.into_commands()?;
+    // A watched transaction has a stricter rule of its own, which no setting lifts.
+    if watch.is_none() {
+        check_transaction(settings, &commands, find_keys)?;
+    }
+    let batch = Batch::new(commands, handlers, true);
     match watch {
         None => batch.advance(settings),
         Some(Watch::Keys(watched)) => batch.advance_if(watched, settings),

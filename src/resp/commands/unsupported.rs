@@ -5,7 +5,7 @@
 use crate::parse::Arguments;
 use crate::refusals::Refusal;
 use crate::reply::Reply;
-use crate::step::{SERIAL_TRADE_OFF, Settings, use_serial_bucket};
+use crate::step::{ACCEPT_BATCHES, SERIAL_TRADE_OFF, Settings, use_serial_bucket};
 
 /// The commands that only serial buckets have.
 const SERIAL: &str = "MSETNX RENAMENX ZMPOP BZPOPMIN BZPOPMAX BZMPOP LPUSH RPUSH LPUSHX RPUSHX LPOP RPOP LMPOP LRANGE \
@@ -132,7 +132,11 @@ pub fn refusal_in(
     let name = name_in(arguments.first()?);
     if error.contains(SERIAL_TRADE_OFF) {
         let command = format!("{} on several keys", name?);
-        return Some(Refusal { command, way_out: use_serial_bucket(settings) });
+        let mut way_out = use_serial_bucket(settings);
+        if error.contains(ACCEPT_BATCHES) {
+            way_out = format!("{ACCEPT_BATCHES}, or {way_out}");
+        }
+        return Some(Refusal { command, way_out });
     }
     let command = if error.starts_with("ERR unknown command") {
         name.unwrap_or_else(|| Refusal::OTHERS.to_owned())

@@ -65,6 +65,9 @@ pub struct NodeConfig {
     pub secret_file: Option<PathBuf>,
     /// Whether the node may listen beyond loopback although it has no `secret_file`.
     pub no_secret: bool,
+    /// Whether Redis clients may write several keys of an ordinary bucket with `MSET` or in a
+    /// transaction. The keys are then written one after the other.
+    pub non_atomic: bool,
     /// A PEM certificate for callers that use one of the node's host names, such as browsers. It
     /// needs `tls_key`.
     pub tls_cert: Option<PathBuf>,
@@ -179,6 +182,7 @@ impl NodeConfig {
             hosts: Vec::new(),
             secret_file: None,
             no_secret: false,
+            non_atomic: false,
             tls_cert: None,
             tls_key: None,
             limits: Limits::default(),

@@ -81,6 +81,7 @@ impl Driver {
         let settings = Settings {
             login,
             scripts: self.context.scripts.clone(),
+            is_non_atomic: self.context.non_atomic,
             ..Settings::new(id, rand::random())
         };
         let broker = broker(&client.access, &self.context);

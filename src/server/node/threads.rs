@@ -82,6 +82,7 @@ pub(super) fn spawn_drivers(
             synced_position: one.position,
             restore_file: restore_file.clone(),
             scripts: scripts.clone(),
+            non_atomic: config.non_atomic,
             data: config.data.as_path().into(),
             clients: Arc::clone(&context.clients),
             admission: Arc::clone(&context.admission),

@@ -57,6 +57,8 @@ pub(in crate::server) struct DriverContext {
     pub(in crate::server) restore_file: Option<RestoreFile>,
     /// The node's scripts; `None` without the feature `lua`.
     pub(in crate::server) scripts: Option<Arc<Scripts>>,
+    /// See [`NodeConfig::non_atomic`](crate::server::NodeConfig::non_atomic).
+    pub(in crate::server) non_atomic: bool,
     /// The node's data directory.
     pub(in crate::server) data: Arc<Path>,
     /// The number of clients connected to the node.

@@ -45,6 +45,7 @@ impl Stepped {
         let mut settings = Settings::new(1, rand::random());
         settings.ring = Some((Arc::new(ring), MemberNumber(1)));
         settings.write.level = level;
+        settings.is_non_atomic = true;
         let session = Session::new(settings);
         let mut stepped = Stepped { session, stream, received: BytesMut::new() };
         let mut hello = Vec::new();

@@ -161,6 +161,7 @@ fn config_of(settings: &Settings, output: &mut Output) -> Result<NodeConfig, Cli
         fronts: settings.fronts,
         secret_file: settings.secret_file.clone(),
         no_secret: settings.no_secret,
+        non_atomic: settings.non_atomic,
         tls_cert: settings.tls_cert.clone(),
         tls_key: settings.tls_key.clone(),
         limits: Limits {
