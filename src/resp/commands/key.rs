@@ -224,7 +224,7 @@ pub fn plan_type_of(settings: &Settings, arguments: &Arguments) -> PlanResult {
 }
 
 /// `RENAME key newkey` copies the key, and then deletes what it has copied. The two names have
-/// different replicas, so this is not atomic.
+/// different replicas, so it succeeds only if nothing that it has copied was removed meanwhile.
 pub fn rename(settings: &mut Settings, arguments: &Arguments) -> StepResult {
     let (source, destination) = (settings.key(&arguments[1])?, settings.key(&arguments[2])?);
     // Concurrent writes may have given the key several types, and all of them move.
@@ -243,6 +243,10 @@ pub fn plan_rename(settings: &Settings, arguments: &Arguments) -> PlanResult {
         if replaces { Reply::OK } else { plan::whether_met(result, settings) }
     })
 }
+
+/// The reply to a `RENAME` whose source has lost something between the read and the delete.
+const OVERTAKEN: &str = "UNKNOWN the key was copied, but another client has renamed, removed or replaced \
+     some of it meanwhile, and may have got that too";
 
 /// A `RENAME` in progress.
 struct Rename {
@@ -307,6 +311,7 @@ impl Rename {
         if members.is_empty() {
             return Err(no_such_key());
         }
+        let copied = members.values().map(|it| it.len() as u64).sum();
         let string = members.remove(&DataType::String).and_then(|mut all| all.pop());
         let mut commands = vec![string.map_or(Command::Delete, |(_, value)| Command::Set {
             value: value.into_bytes(),
@@ -317,15 +322,25 @@ impl Rename {
         // This also takes away the default TTL of the bucket, if the source had none.
         commands.push(Command::Expire { expiry, conditions: Default::default() });
         fetch_without_events(settings, &destination.clone(), commands, move |_, settings| {
-            let deleted =
-                fetch_without_events(settings, &source.clone(), deletes, move |_, settings| {
+            let deleted = fetch_without_events(
+                settings,
+                &source.clone(),
+                deletes,
+                move |results, settings| {
+                    let count = |it: &CommandResult| {
+                        if let CommandResult::Count(count) = it { *count } else { 0 }
+                    };
+                    if results.iter().map(count).sum::<u64>() != copied {
+                        return Ok(Step::Done(Reply::Error(OVERTAKEN.to_owned())));
+                    }
                     notify(settings, &destination, KeyEvent::New);
                     notify(settings, &source, KeyEvent::RenameFrom);
                     notify(settings, &destination, KeyEvent::RenameTo);
                     Ok(Step::Done(Reply::OK))
-                });
+                },
+            );
             and_then(deleted, settings, |reply, _| match reply {
-                Reply::Error(why) => Err(Reply::Error(format!(
+                Reply::Error(why) if why != OVERTAKEN => Err(Reply::Error(format!(
                     "UNKNOWN the key was copied, and may still have its old name, too: {why}"
                 ))),
                 reply => Ok(Step::Done(reply)),

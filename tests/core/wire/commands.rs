@@ -47,6 +47,7 @@ fn members(content: impl Strategy<Value = Content>) -> impl Strategy<Value = Vec
 fn receipt() -> impl Strategy<Value = Box<Receipt>> {
     let total = prop_oneof![decimal().prop_map(Amount::Decimal), score().prop_map(Amount::Score)];
     let subtotal = (dot(), any::<u64>(), total).prop_map(|(id, counter, total)| SeenSubtotal {
+        floor_counter: counter / 2,
         id,
         counter,
         total,

@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 use std::thread;
 
+use ringdove::server::NodeConfig;
 use ringdove_protocol::wire::{ClusterRequest, Level, Request};
 
 use super::stepped::Stepped;
 use super::{Redis, Reply};
+use crate::tools::node_config;
 use crate::{Cluster, eventually};
 
 /// The numbers of the requests of a small `RENAME`, after the read of the source.
@@ -51,13 +53,19 @@ fn writes_that_a_rename_has_not_read_stay_at_the_source() {
     let mut renamer = Stepped::to(cluster.addrs[0]).in_bucket_of(&cluster);
     // What the source has, what is written during the rename, a read, and what that read then finds
     // at the source and at the destination.
-    let cases = [
-        ("SET a old", "SET a new", "GET", "new; old"),
+    let added = [
+        ("SADD a x y", "SADD a z", "SMEMBERS", "z; x y"),
+        ("INCRBY a 7; DEL a; INCRBY a 10", "INCRBY a 2", "GET", "2; 10"),
         ("SET a old", "RD.SET a new BLIND", "GET", "new; old"),
-        ("SET a old", "DEL a", "GET", "nil; old"),
         ("SET a old", "EXPIRE a 500", "TTL", "-2; -1"),
         ("SET a 10", "INCR a", "GET", "1; 10"),
         ("INCRBY a 10", "INCRBY a 2", "GET", "2; 10"),
+        ("ZINCRBY a 1.5 m; ZADD a 9 n", "ZINCRBY a 2 m", "ZSCAN", "0 2 m; 0 1.5 9 m n"),
+    ];
+    // Something that was read is gone, and another rename may have taken it.
+    let removed = [
+        ("SET a old", "SET a new", "GET", "new; old"),
+        ("SET a old", "DEL a", "GET", "nil; old"),
         ("INCRBY a 10", "DEL a; INCR a", "GET", "1; 10"),
         ("INCRBY a 10", "SET a 5; INCR a", "GET", "6; 10"),
         ("INCRBY a 10", "INCR a; RENAME a other; INCRBY a 3", "GET", "3; 10"),
@@ -65,23 +73,26 @@ fn writes_that_a_rename_has_not_read_stay_at_the_source() {
         ("SADD a x y", "SADD a y z", "SMEMBERS", "y z; x y"),
         ("HSET a f 1 g 2 h 3", "HSET a f 7; HINCRBY a g 5", "HGETALL", "5 7 f g; 1 2 3 f g h"),
         ("HINCRBY a f 4", "HDEL a f; HINCRBY a f 1", "HVALS", "1; 4"),
-        ("ZINCRBY a 1.5 m; ZADD a 9 n", "ZINCRBY a 2 m", "ZSCAN", "0 2 m; 0 1.5 9 m n"),
     ];
+    let cases = Vec::from_iter(
+        added.iter().map(|it| (*it, "+OK")).chain(removed.map(|it| (it, "-UNKNOWN"))),
+    );
     // A subtotal is the renamer's own if it was begun through the same node.
     for (node, at) in [(0, COPY), (1, DELETE)] {
         let mut redis = cluster.redis(cluster.addrs[node]);
-        for (before, meanwhile, read, expected) in cases {
+        for &((before, meanwhile, read, expected), code) in &cases {
             run(&mut redis, &format!("DEL a b; {before}"));
             let reply = renamer.interrupt(&["RENAME a b"], at, || run(&mut redis, meanwhile));
             let cursor = if read == "ZSCAN" { " 0" } else { "" };
             let found = replies(&mut redis, &format!("{read} a{cursor}; {read} b{cursor}"));
-            assert_eq!((&*reply, &*found), ("+OK", expected), "{before}; {meanwhile} at {node}");
+            let reply = reply.split(' ').next().unwrap();
+            assert_eq!((reply, &*found), (code, expected), "{before}; {meanwhile} at {node}");
         }
     }
 }
 
 #[test]
-fn two_renames_of_one_counter_take_its_increments_from_the_source_once() {
+fn of_two_renames_of_one_counter_one_succeeds_and_its_increments_leave_the_source_once() {
     let cluster = Cluster::shared();
     let [mut first, mut second] =
         [0, 1].map(|node| Stepped::to(cluster.addrs[node]).in_bucket_of(&cluster));
@@ -92,7 +103,7 @@ fn two_renames_of_one_counter_take_its_increments_from_the_source_once() {
             let reply = second.interrupt(&["RENAME a c"], DELETE, || run(&mut redis, "INCR a"));
             assert_eq!(reply, "+OK");
         });
-        assert_eq!(reply, "+OK");
+        assert!(reply.starts_with("-UNKNOWN the key was copied, but another client"), "{reply}");
         assert_eq!(replies(&mut redis, "GET a; GET b; GET c; INCR a"), "1; 10; 10; 2");
     }
 }
@@ -216,6 +227,44 @@ fn a_collection_that_a_plain_value_hides_is_renamed_and_deleted_with_it() {
             run(&mut redis, "SADD a x; RD.SET a plain BLIND");
             assert_eq!(replies(&mut redis, &format!("{command}; {reads}")), expected);
         }
+    }
+}
+
+#[test]
+fn writes_of_several_keys_that_would_not_be_atomic_are_refused_without_any_effect() {
+    let common = NodeConfig { non_atomic: false, ..node_config("") };
+    let cluster = Cluster::start_as(&[2], tempfile::tempdir().unwrap(), None, common);
+    let mut redis = Redis::to(cluster.addrs[0]);
+    let mut last = |commands: &str| {
+        let all = redis.pipeline(&Vec::from_iter(commands.split("; ")));
+        words(all.last().unwrap())
+    };
+    for refused in [
+        "MSET a 1 b 2",
+        "RESET; MSET a 1 b 2",
+        "MULTI; SET a 1; SET b 2; EXEC",
+        "MULTI; INCR a; GET b; EXEC",
+        "MULTI; SET a 1; DEL a b; EXEC",
+        "MULTI; SET a 1; RENAME a b; EXEC",
+        "MULTI; SET a 1; DBSIZE; EXEC",
+        "MULTI; SET a 1; SELECT 1; SET a 1; EXEC",
+        "MULTI; SET a 1; RD.SET a 1 BUCKET other; EXEC",
+        "SELECT 256; MULTI; SELECT 0; SET a 1; SET b 2; EXEC",
+    ] {
+        let error = last(refused);
+        let names_both_ways = error.contains("--non-atomic") && error.contains("serial or tagged");
+        assert!(error.starts_with("CROSSSLOT") && names_both_ways, "{refused}: {error}");
+        assert_eq!(last("SELECT 0; DBSIZE"), "0", "{refused}");
+    }
+    for (allowed, expected) in [
+        ("MSET a 1 a 2", "OK"),
+        ("MULTI; INCR a; EXPIRE a 100; PUBLISH b x; EXEC", "0 1 3"),
+        ("MULTI; GET a; GET b; EXEC", "3 nil"),
+        ("DEL a b", "1"),
+        ("MULTI; SELECT 256; SET a 1; SET b 2; EXEC", "OK OK OK"),
+        ("MSET a 1 b 2", "OK"),
+    ] {
+        assert_eq!(last(allowed), expected, "{allowed}");
     }
 }
 

@@ -97,6 +97,8 @@ pub(super) struct Progress {
     count: u64,
     /// How many members have got another score so far.
     rescored: u64,
+    /// How many subtotals were found so far with the increments that a snapshot has read.
+    intact_subtotals: usize,
     /// The result, and the key's deadline, as they were before the command began to write.
     before: Option<(CommandResult, Option<u64>)>,
     /// The ranks of a range that is being removed, as they were when the command began.

@@ -3,6 +3,8 @@
 //!
 //! Invariant: the delete has the effect of one that ran together with the read and was delivered
 //! late. So it spares all later writes, and repeating it, also on another replica, changes nothing.
+//! Its result says whether another write has removed anything that was read, so that two deletes
+//! cannot both claim it.
 
 use bytes::Bytes;
 use ringdove_protocol::causality::{Dot, DotSet, Entry};
@@ -43,7 +45,8 @@ impl Execution<'_> {
             for (key, entry) in &self.stored_cell(data_type, member).subtotals {
                 let subtotal = self.subtotal_at(key, entry)?;
                 let SubtotalState { floor_counter: counter, floor: total, .. } = subtotal.floor(0);
-                subtotals.push(SeenSubtotal { id: subtotal.id, counter, total });
+                let floor_counter = subtotal.state.floor_counter;
+                subtotals.push(SeenSubtotal { id: subtotal.id, counter, total, floor_counter });
             }
         }
         let context = self.core.seal_context(self.key, self.clock());
@@ -76,13 +79,45 @@ impl Execution<'_> {
             progress.cursor = Some(first);
             self.step(0)?;
             let stored = self.stored_cell(data_type, &member);
-            let existed = self.is_live(&stored);
+            let (is_intact, subtotals) = self.intact_parts(&stored, &seen, &receipt.runs)?;
             self.delete_seen_in(stored, &seen, &receipt.runs)?;
-            progress.count +=
-                u64::from(existed && !self.is_live(&self.stored_cell(data_type, &member)));
+            progress.count += u64::from(is_intact);
+            progress.intact_subtotals += subtotals;
         }
         self.delete_unused_ttl_records(false)?;
-        Ok(CommandResult::Count(progress.count))
+        // A member may have lost one of its subtotals, and kept another.
+        let subtotals = receipt.runs.iter().filter(|it| it.counter > it.floor_counter).count();
+        Ok(CommandResult::Count(if progress.intact_subtotals == subtotals {
+            progress.count
+        } else {
+            0
+        }))
+    }
+
+    /// Whether a cell still has anything that was read, and how many of its subtotals still have the
+    /// increments that were read.
+    fn intact_parts(
+        &mut self,
+        cell: &StoredCell,
+        seen: &DotSet,
+        subtotals: &[SeenSubtotal],
+    ) -> Result<(bool, usize), Stop> {
+        let mut is_intact =
+            cell.entry.dots().any(|dot| self.shows(&cell.key, dot) && seen.contains(dot));
+        let mut count = 0;
+        for (key, entry) in &cell.subtotals {
+            let subtotal = self.subtotal_at(key, entry)?;
+            let SubtotalState { floor_counter, inherited_actors, voided_actors, .. } =
+                subtotal.state;
+            let is_as_read =
+                |it: &&SeenSubtotal| it.id == subtotal.id && it.floor_counter == floor_counter;
+            if let Some(read) = subtotals.iter().find(is_as_read) {
+                let has_increments = read.counter > floor_counter;
+                count += usize::from(has_increments);
+                is_intact |= has_increments || inherited_actors > voided_actors;
+            }
+        }
+        Ok((is_intact && self.is_live(cell), count))
     }
 
     fn delete_seen_in(

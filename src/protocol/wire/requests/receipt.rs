@@ -7,7 +7,7 @@ use crate::causality::Dot;
 use crate::types::{Amount, DataType};
 
 /// An upper bound of a [`SeenSubtotal`] in a frame.
-const SUBTOTAL_BYTES: usize = 160;
+const SUBTOTAL_BYTES: usize = 184;
 
 /// The writes behind one page of [`Command::Snapshot`](crate::wire::Command::Snapshot).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +34,13 @@ pub struct SeenSubtotal {
     pub counter: u64,
     /// Its total with that increment.
     pub total: Amount,
+    /// The counter up to which its increments had been removed. A higher one shows a later removal.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub floor_counter: u64,
+}
+
+fn is_zero(counter: &u64) -> bool {
+    *counter == 0
 }
 
 impl Receipt {

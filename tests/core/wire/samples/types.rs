@@ -89,8 +89,12 @@ pub fn every_command() -> Vec<Command> {
 }
 
 fn receipt() -> Box<Receipt> {
-    let subtotals =
-        vec![SeenSubtotal { id: dot(1, 2), counter: 3, total: Amount::Decimal(40.into()) }];
+    let subtotals = vec![SeenSubtotal {
+        id: dot(1, 2),
+        counter: 3,
+        total: Amount::Decimal(40.into()),
+        floor_counter: 0,
+    }];
     let (data_type, context) = (DataType::Hash, Bytes::from("sealed"));
     Box::new(Receipt { data_type, cursor: 7, next: Some(9), context, runs: subtotals })
 }
