@@ -24,7 +24,7 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {{replicas_done: number, replicas_total: number, bytes_percent: number | null, text: string}} Rebalancing
  * @typedef {{health: 'healthy' | 'degraded' | 'unavailable', node: string, waiting: string, sentences: string[], moves: string[], missing: string[],
  *   keys: number, bytes: number, conflicts: number, conflicts_final?: boolean, hints_pending: number, partitions: number, partitions_unavailable: number,
- *   progress?: {rebalancing: Rebalancing | null}}} Status
+ *   progress: {rebalancing: Rebalancing | null}}} Status
  * @typedef {{id: string, number: number, name: string, zone: string, state: string, note: string, share_percent: string, leader: boolean, me: boolean, latency?: {ms: number, slow: boolean}}} Member
  * @typedef {{epoch: number, paused: boolean, partitions: {first: number, slots: number, owners: string[], goal: string[], change: string}[]}} Ring
  * @typedef {{bucket: string, read_level: string, write_level: string, strict: boolean, local: boolean, available: boolean, ttl_ms: number | null,
