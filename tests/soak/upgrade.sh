@@ -111,7 +111,8 @@ for peer in 0 1 2; do reads_back $peer acknowledged.tsv all; done
 resolve_with_old_context
 "$NEW" verify backup
 at 0 delete w1
-at 0 import export.jsonl
+# The conflict has been resolved since the export, and must stay so.
+at 0 import export.jsonl --skip-existing
 reads_back 1 words.tsv all
 
 if $switches; then
