@@ -128,15 +128,23 @@ fn an_undetected_old_copy_counts_for_no_read_before_it_has_compared() {
     };
     (0..3).for_each(|node| reboot(&mut cluster, node));
     for node in [1, 2] {
-        let read = || get(&cluster.client(node), "k", Level::Quorum).map_err(|it| it.to_string());
-        assert_eq!(values(&crate::eventually("the replicas count", read)), ["new", "old"]);
+        cluster.wait_for_up(node, 3);
+        assert_eq!(
+            values(&get(&cluster.client(node), "k", Level::Quorum).unwrap()),
+            ["new", "old"]
+        );
     }
 
     // A replica that is down is not waited for.
     [0, 2].into_iter().for_each(|node| cluster.kill(node));
     reboot(&mut cluster, 2);
-    let read = || get(&cluster.client(2), "k", Level::Quorum).map_err(|it| it.to_string());
-    assert_eq!(values(&crate::eventually("two replicas count", read)), ["new", "old"]);
+    for node in [1, 2] {
+        cluster.wait_for_up(node, 2);
+        assert_eq!(
+            values(&get(&cluster.client(node), "k", Level::Quorum).unwrap()),
+            ["new", "old"]
+        );
+    }
 }
 
 /// A copy from when the node had only asked to join lacks the votes that it has cast since, even if

@@ -65,6 +65,7 @@ pub(super) fn read_local(core: &Core, get: &mut GetRequest) {
     get.local = core.local_entry(slot, &get.key);
     let seen = Seen::of(&get.local.clone().map(|_, _| ()), core.store.clock(slot));
     get.answers.insert(me, seen);
+    get.was_comparing = core.is_comparing(slot);
     // The local replica is subject to the same rules as any other: it may not count yet.
     let scope = get.options.scope();
     let counts = core.counts_for_level(slot, me, (get.level, scope), get.needed);
@@ -100,12 +101,20 @@ pub(super) fn poll_for_floor(core: &Core, get: &mut GetRequest) {
     read_local(core, get);
 }
 
+/// The replica that will count in a moment: this one if it is comparing after a reboot, or a new one.
+pub(super) fn settling_replica(core: &Core, get: &GetRequest) -> Option<MemberNumber> {
+    let view = core.view.as_ref()?;
+    match get.was_comparing {
+        true => Some(view.me),
+        false => view.ring.partition(get.slot()).settling().map(|(member, _)| member),
+    }
+}
+
 /// Whether the read is worth keeping: a replica that answered is still settling, and the read will
 /// have enough answers once that replica counts.
 pub(super) fn awaits_settling_replica(core: &Core, get: &GetRequest) -> bool {
-    let Some(view) = core.view.as_ref().filter(|_| get.reply_to.is_some()) else { return false };
-    let settling = view.ring.partition(get.slot()).settling();
-    settling.is_some_and(|(member, _)| get.recovering.contains(&member))
+    get.reply_to.is_some()
+        && settling_replica(core, get).is_some_and(|member| get.recovering.contains(&member))
         && get.counted() + 1 >= get.needed
         && core.now.elapsed < get.deadline
 }

@@ -313,6 +313,7 @@ impl Gets {
             pending: asked.iter().copied().collect(),
             untried: others.iter().copied().collect(),
             recovering: BTreeSet::new(),
+            was_comparing: false,
             values: Values::new(),
             loading: false,
             expiry: ExpiryState::default(),

@@ -23,7 +23,7 @@ use crate::shard::replies::Head;
 const DIGEST_VALUE_BYTES_MAX: u32 = 4 << 10;
 
 /// Answers a coordinator's request for this replica's entry of a key. Returns the request if there is
-/// no room for the answer yet.
+/// no room for the answer yet, or if the answer would count only a moment later.
 pub(super) fn answer_fetch(
     core: &mut Core,
     from: MemberNumber,
@@ -39,6 +39,9 @@ pub(super) fn answer_fetch(
     if core.loads.len() >= core.config.loads_max {
         core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
         return None;
+    }
+    if core.is_comparing(head.slot) {
+        return Some(fetch);
     }
     let entry = core.local_entry(head.slot, &fetch.key);
     let renewals = entry.renewals().only(|dot| !fetch.have.contains(&dot));

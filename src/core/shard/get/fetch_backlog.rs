@@ -1,7 +1,8 @@
-//! The `Fetch`es of large values that wait for memory, or for room in the lane of their answer.
+//! The `Fetch`es that wait: for memory, for room in the lane of a large answer, or for the end of the
+//! comparison after a reboot.
 //!
-//! Invariant: a `Fetch` that waits holds nothing of its key, and is handled from its beginning once
-//! there is room. Not here: the answer (`fetch`).
+//! Invariant: a `Fetch` that waits holds nothing of its key, and is handled from its beginning at
+//! each attempt. Not here: the answer (`fetch`).
 
 use std::time::Duration;
 
@@ -72,7 +73,7 @@ impl FetchBacklog {
             } else if without_room.contains(&from) {
                 self.waiting.push(waiting);
             } else if let Some(fetch) = answer_fetch(core, from, head, waiting.fetch) {
-                without_room.push(from);
+                without_room.extend((!core.is_comparing(head.slot)).then_some(from));
                 self.waiting.push(WaitingFetch { fetch, ..waiting });
             }
         }

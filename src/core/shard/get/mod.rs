@@ -142,6 +142,8 @@ pub(super) struct GetRequest {
     answers: BTreeMap<MemberNumber, Seen<()>>,
     /// The replicas that answered but do not count, because they are catching up or settling.
     recovering: BTreeSet<MemberNumber>,
+    /// Whether this replica was comparing the slot after a reboot when it was last read.
+    was_comparing: bool,
     /// The values whose bytes are available, from the local disk or from other replicas.
     values: Values,
     /// Whether local values are being read from the disk.
@@ -290,8 +292,8 @@ impl Gets {
         };
         let up = zones::replicas_in_scope(view, slot, options).filter(|it| view.is_up(*it)).count();
         let counting = up - usize::from(core.is_catching_up(slot, options.scope()));
-        // A replica that is settling will count in a moment, so that is worth waiting for.
-        let soon_enough = needed <= up && view.settles(slot);
+        // A replica that is settling or comparing will count in a moment, so that is worth waiting for.
+        let soon_enough = needed <= up && (view.settles(slot) || core.is_comparing(slot));
         // A read that cannot meet its level is refused at once. Level one always goes ahead,
         // because even a replica that is catching up may answer it.
         if needed > counting.max(1) && !soon_enough && !options.available {
@@ -340,6 +342,7 @@ impl Gets {
             untried: untried.into(),
             answers: BTreeMap::new(),
             recovering: BTreeSet::new(),
+            was_comparing: false,
             values: Values::new(),
             loading: false,
             expiry: ExpiryState::default(),

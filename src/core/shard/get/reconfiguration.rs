@@ -10,7 +10,7 @@
 
 use ringdove_protocol::ring::{MemberNumber, View};
 
-use super::fan_out::{fetch_from_next, read_local, readers_in_scope};
+use super::fan_out::{fetch_from_next, read_local, readers_in_scope, settling_replica};
 use super::short::Patience;
 use super::{GetRequest, Gets};
 use crate::shard::core::Core;
@@ -75,9 +75,7 @@ impl Gets {
 
     /// Lets a read wait, and schedules another request to the replica that is settling.
     pub(super) fn wait_to_settle(&mut self, core: &Core, id: u64, mut get: GetRequest) {
-        let view = core.view.as_ref().expect("admitted only with a ring");
-        let settling = view.ring.partition(get.slot()).settling();
-        if let Some((member, _)) = settling {
+        if let Some(member) = settling_replica(core, &get) {
             self.schedule_retry(core, id, &mut get, member);
         }
         self.waiting.restore(id, get);

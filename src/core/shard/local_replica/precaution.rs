@@ -2,9 +2,9 @@
 //!
 //! After a reboot the restore-detection file is gone, so the node cannot tell whether its disk has
 //! lost writes that it has acknowledged. Its slots then catch up as after a known loss (`recovery`),
-//! and count for no read meanwhile. But a loss is unlikely, so they wait only for the replicas that
-//! are up, and nothing is recorded: other replicas take the copy for complete, and it needs no new
-//! epoch.
+//! and a read that needs them waits meanwhile. But a loss is unlikely, so they wait only for the
+//! replicas that are up, and nothing is recorded: other replicas take the copy for complete, and it
+//! needs no new epoch.
 //!
 //! Invariant: the precaution ends without any member that is down.
 
@@ -35,6 +35,11 @@ impl Core {
     /// Whether the slots that have not caught up are only suspected of a loss.
     pub(in crate::shard) fn is_precaution(&self) -> bool {
         self.recovery.precaution_listens_until.is_some()
+    }
+
+    /// Whether a slot is still being compared as a precaution. That is short, so reads wait for it.
+    pub(in crate::shard) fn is_comparing(&self, slot: Slot) -> bool {
+        self.is_precaution() && self.recovery.slots.contains_key(&slot)
     }
 
     /// Lets the slots count that have been compared with enough replicas, or with all that are up.

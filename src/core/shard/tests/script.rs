@@ -35,6 +35,7 @@
 //! later n1                         makes disk reads asynchronous
 //! split "1,2" "3,4,5" · suspect n1 n2 · up · stop n1 · start n1 · crash n1 · heal
 //! resume n1                        restarts with the actor ID that the process began with
+//! reboot n1                        starts a stopped node, which cannot prove that it has lost nothing
 //! return n1                        starts a stopped node, which takes its keys back with a handover
 //! slow n1 · well n1                begins and ends the verdict that the node is slow
 //! clock n1 behind=MS               sets the node's wall clock back
@@ -510,6 +511,10 @@ impl ScriptRunner {
             "start" => cluster.start(args.node(0)?),
             "return" => {
                 cluster.returning.insert(args.node(0)?);
+                cluster.start(args.node(0)?);
+            }
+            "reboot" => {
+                cluster.rebooted.insert(args.node(0)?);
                 cluster.start(args.node(0)?);
             }
             "resume" => cluster.resume(args.node(0)?),

@@ -97,6 +97,8 @@ pub(in crate::shard) struct Cluster {
     pub(in crate::shard) full: BTreeSet<u16>,
     /// Nodes that take their keys back with a handover when they start.
     pub(in crate::shard) returning: BTreeSet<u16>,
+    /// The nodes that start on what may be an old copy of their data.
+    pub(in crate::shard) rebooted: BTreeSet<u16>,
     /// The members that all views call slow.
     slow: BTreeSet<u16>,
     /// How often each node was started. The count serves as the actor nonce, so that traces are
@@ -164,6 +166,7 @@ impl Cluster {
             behind: BTreeMap::new(),
             full: BTreeSet::new(),
             returning: BTreeSet::new(),
+            rebooted: BTreeSet::new(),
             slow: BTreeSet::new(),
             start_counts: BTreeMap::new(),
             hosts: BTreeMap::new(),
@@ -299,6 +302,7 @@ impl Cluster {
                 shard: index,
                 shards,
                 actor_nonce,
+                may_be_old_copy: self.rebooted.contains(&node),
                 seed: u64::from(node),
                 ..self.plan.config.clone()
             };
