@@ -90,6 +90,32 @@ fn a_watched_key_that_came_and_went_ends_the_transaction_that_has_read_it() {
 }
 
 #[test]
+fn a_write_that_was_taken_back_ends_a_watched_transaction() {
+    let cluster = Cluster::start(&[1, 2, 1]);
+    let changes = [
+        ["SET a 1", "DEL a"],
+        ["INCR a", "DEL a"],
+        ["SADD team bob", "SREM team bob"],
+        ["HSET user name ann", "HDEL user name"],
+    ];
+    for database in [0].into_iter().chain(DATABASES) {
+        let [mut redis, mut other] = [0, 1].map(|node| in_database(cluster.addrs[node], database));
+        other.pipeline(&["SADD team ann", "HSET user id 1"]);
+        for change in changes {
+            let key = change[0].split(' ').nth(1).unwrap();
+            let exists = format!("EXISTS {key}");
+            assert_eq!(redis.ask(&format!("WATCH {key}")), ok());
+            other.pipeline(&change);
+            assert_eq!(redis.pipeline(&["MULTI", &exists, "EXEC"])[2], Reply::Null, "{change:?}");
+            // The same for another key does not matter.
+            assert_eq!(redis.ask(&format!("WATCH {key}")), ok());
+            other.pipeline(&["SET b 1", "DEL b"]);
+            assert_eq!(redis.pipeline(&["MULTI", &exists, "EXEC"])[2].items().len(), 1);
+        }
+    }
+}
+
+#[test]
 fn msetnx_writes_all_keys_or_none() {
     let cluster = Cluster::start(&[1, 2, 1]);
     for database in DATABASES {

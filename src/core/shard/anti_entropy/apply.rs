@@ -139,6 +139,10 @@ pub(super) fn apply_page(core: &mut Core, slot: Slot, page: &AntiEntropyPage) ->
     let by_slot = if whole_slot { Adoption::BySlot } else { Adoption::Later };
     let is_full = page.mark.is_some() && holds(Rule::NotListedIsGone);
     let gone = if is_full { not_listed(core, slot, page) } else { Vec::new() };
+    // Such a page may stand for a write and its delete, which leave the key's entry as it was.
+    if is_full || !page.deletes.is_empty() {
+        core.listeners.last_changes.forget(slot);
+    }
     let mut deleted: BTreeMap<&Key, Vec<Dot>> = BTreeMap::new();
     for (dot, key) in &page.deletes {
         deleted.entry(key).or_default().push(*dot);

@@ -1,11 +1,11 @@
 //! Tells watches and the feed that a key of the local replica has changed, by whatever path.
 //!
-//! Invariant: while nobody watches and no journal is kept, a change costs three tests.
+//! Invariant: while nobody watches and no journal is kept, a change costs only a few tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::causality::{Dot, DotSet};
 use ringdove_protocol::key;
 use ringdove_protocol::ring::{MemberNumber, Slot, Token};
 use ringdove_protocol::rules::{Rule, holds};
@@ -13,6 +13,7 @@ use ringdove_protocol::wire::WAIT_MS_MAX;
 
 use super::Core;
 use super::journal::Journal;
+use super::last_changes::LastChanges;
 use crate::shard::in_flight::continuations::Ready;
 
 /// From this length on, a wait ends at a whole second.
@@ -25,6 +26,8 @@ pub(in crate::shard) struct Listeners {
     pub(in crate::shard) watched: BTreeMap<Token, bool>,
     /// The tokens of the keys that blocked pops wait for.
     pub(in crate::shard) awaited: BTreeSet<Token>,
+    /// The keys of Redis's `WATCH`.
+    pub(in crate::shard) last_changes: LastChanges,
     pub(in crate::shard) journal: Option<Box<Journal>>,
     /// Whether readers wait for the journal, and no [`Ready::JournalChanged`] is queued.
     pub(in crate::shard) wakes_readers: bool,
@@ -34,24 +37,28 @@ impl Listeners {
     /// Whether a change must be told to anybody.
     #[inline]
     pub(in crate::shard) fn exist(&self) -> bool {
-        !self.watched.is_empty() || !self.awaited.is_empty() || self.journal.is_some()
+        !self.watched.is_empty()
+            || !self.awaited.is_empty()
+            || self.journal.is_some()
+            || !self.last_changes.is_empty()
     }
 }
 
 impl Core {
-    /// Notes that the key or the subkey with these bytes has changed.
+    /// Notes that the key or the subkey with these bytes has changed, by this dot if it is a new one.
     #[inline]
-    pub(in crate::shard) fn key_changed(&mut self, token: Token, key: &[u8]) {
+    pub(in crate::shard) fn key_changed(&mut self, token: Token, key: &[u8], dot: Option<Dot>) {
         if self.listeners.exist() {
-            self.tell_listeners(token, key);
+            self.tell_listeners(token, key, dot);
         }
     }
 
     #[inline(never)]
-    fn tell_listeners(&mut self, token: Token, key: &[u8]) {
+    fn tell_listeners(&mut self, token: Token, key: &[u8], dot: Option<Dot>) {
         if key::is_history(key) {
             return;
         }
+        self.listeners.last_changes.note(token, dot);
         if holds(Rule::WatchWakes) {
             self.wake_watchers(token);
         }
@@ -93,6 +100,7 @@ impl Core {
 
     /// Notes that the local copy of a slot is gone.
     pub(in crate::shard) fn slot_emptied(&mut self, slot: Slot) {
+        self.listeners.last_changes.forget(slot);
         let watched = self.listeners.watched.range(slot.first_token()..).map(|(token, _)| *token);
         for token in Vec::from_iter(watched.take_while(|token| token.slot() == slot)) {
             self.wake_watchers(token);

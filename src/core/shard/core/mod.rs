@@ -12,6 +12,7 @@ pub(super) mod entry_counts;
 pub(super) mod handover_marks;
 pub(super) mod hybrid_clock;
 pub(super) mod journal;
+pub(super) mod last_changes;
 pub(super) mod notifications;
 pub(super) mod offers;
 pub(super) mod orders;

@@ -441,8 +441,8 @@ impl<'a> Execution<'a> {
             Command::Read { bytes } => Ok(CommandResult::State(Box::new(self.key_state(bytes)?))),
             Command::Lease(ref command) => self.lease(command),
             Command::History(ref command) => self.history(command, &mut progress.history),
-            Command::Version => self.version_with_ttl().map(CommandResult::Version),
-            Command::Require { version } => Ok(match self.version_with_ttl()? == version {
+            Command::Version => self.watched_version().map(CommandResult::Version),
+            Command::Require { version } => Ok(match self.watched_version()? == version {
                 true => CommandResult::Version(version),
                 false => CommandResult::Unmet(None),
             }),

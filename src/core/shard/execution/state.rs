@@ -3,11 +3,13 @@
 //! Invariant: the version of a string is the one that a client computes from a plain read of it.
 
 use bytes::Bytes;
+use rand::RngExt;
 use ringdove_protocol::causality::{Dot, DotSet, Value, as_shown};
 use ringdove_protocol::types::{DataType, Section, Subkey};
 use ringdove_protocol::wire::{KeyState, ShownValue, Version, literal};
 
 use super::{Execution, Stop};
+use crate::shard::core::last_changes::LastChange;
 use crate::shard::local_replica::written::written_with;
 
 /// How many entries are allowed for each member: it has one for each node that has incremented it.
@@ -85,6 +87,18 @@ impl Execution<'_> {
         let renewals = plain.dots().flat_map(|dot| plain.renewals().of(dot).map(|(dot, _)| *dot));
         let below = self.subkey_dots(true).ok_or(Stop::TooLarge)?;
         Ok(Version::of(plain.dots().chain(renewals).chain(below)).bits())
+    }
+
+    /// The version that `WATCH` and `EXEC` compare. It also tells a state from an equal earlier one.
+    pub(super) fn watched_version(&mut self) -> Result<u64, Stop> {
+        let version = self.version_with_ttl()?;
+        let nonce = self.core.rng.random();
+        let LastChange { nonce, dot } = self.core.listeners.last_changes.follow(self.token, nonce);
+        // The earlier writes of this turn reach the local copy only when it is committed.
+        let mut newest_first = self.draft.deltas.iter().rev();
+        let drafted = newest_first.find(|(key, _)| key.parts() == self.key.parts());
+        let dot = drafted.map_or(dot, |(_, delta)| delta.dots().last());
+        Ok(version ^ nonce ^ Version::of(dot).bits().rotate_left(1))
     }
 
     /// Ends an overwrite without writing its value again, if this shard has written all that the key

@@ -95,7 +95,7 @@ impl Core {
         self.staged_in(at.0.slot());
         if !Subkey::is_marks(&at.1) {
             self.entry_counts.note_stored_change(at.0.slot(), &at.1, &self.store);
-            self.key_changed(at.0, at.1.as_bytes());
+            self.key_changed(at.0, at.1.as_bytes(), Some(dot));
         }
     }
 }

@@ -207,7 +207,7 @@ impl Core {
         self.staged_in(slot);
         // Without a new dot or a removed value, the entry was only written again.
         if (!dots.is_empty() || after != before) && self.listeners.exist() && !is_marks {
-            self.key_changed(Token::of(key), key.as_bytes());
+            self.key_changed(Token::of(key), key.as_bytes(), dots.last().copied());
         }
     }
 

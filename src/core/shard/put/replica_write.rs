@@ -121,7 +121,7 @@ pub(in crate::shard) fn store_fast(
         None => core.store.stage_delete((slot, token, key), dot),
     }
     core.staged_in(slot);
-    core.key_changed(token, key);
+    core.key_changed(token, key, Some(dot));
     core.when_synced(AfterFsync::Voted(from, head));
     true
 }

@@ -1,5 +1,5 @@
-//! A client reads a watched key while another adds something to it and removes that again. Whenever
-//! its transaction runs, what it has read must be what a real Redis shows at that moment.
+//! A client reads a watched key while another adds something to it and removes that again. Its
+//! transaction must run exactly if it does in a real Redis.
 
 use ringdove_protocol::testing::histories;
 
@@ -130,14 +130,13 @@ fn a_transaction_runs_only_if_what_was_read_since_watch_is_still_true() {
         };
         let scenes = SCENES.iter().filter(|it| database > 1 || !it.write.starts_with("RPUSH"));
         for (scene, read) in scenes.flat_map(|it| it.reads.iter().map(move |read| (it, read))) {
-            // The third order is the one that a comparison of versions at `EXEC` cannot judge.
-            for order in if histories::all() { &ORDERS[..] } else { &ORDERS[1..3] } {
+            for order in if histories::all() { &ORDERS[..] } else { &ORDERS[2..] } {
                 let (ours, theirs) =
                     (clients.play(scene, read, order), real.play(scene, read, order));
                 let case = format!("{read} in {database}, {order:?}: {ours:?}");
                 assert_eq!((&ours.read, &ours.truth), (&theirs.read, &theirs.truth), "{case}");
                 assert!(!ours.has_run || ours.read == ours.truth, "{case}");
-                assert!(ours.has_run || !theirs.has_run, "{case}");
+                assert_eq!(ours.has_run, theirs.has_run, "{case}");
             }
             assert!(clients.play(scene, read, ORDERS[0]).has_run, "{read} in {database}");
         }

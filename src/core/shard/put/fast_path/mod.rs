@@ -172,7 +172,7 @@ fn store(
         ValueRef::appended(&core.send_buffer.bytes(&frame)[value_at - frame.start..], expires_at);
     core.store.stage_value((slot, token, put.key), *found, *dot, value);
     core.staged_in(slot);
-    core.key_changed(token, put.key);
+    core.key_changed(token, put.key, Some(*dot));
     frame
 }
 
@@ -190,7 +190,7 @@ fn store_delete(
     });
     core.store.stage_delete((header.slot, header.token, key), dot);
     core.staged_in(header.slot);
-    core.key_changed(header.token, key);
+    core.key_changed(header.token, key, Some(dot));
     frame.expect("a key fits into a frame")
 }
 
