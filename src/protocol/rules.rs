@@ -518,6 +518,8 @@ rules! {
     ConfirmDurably,
     /// A removal that finds nothing is acknowledged only if enough replicas have found nothing.
     NoBlindRemoval,
+    /// A reply that depends on the state needs a majority that has no concurrent change of that state.
+    RivalsAreTold,
     /// A node whose connections are coming back waits for the replicas, and uses no fallbacks instead.
     AwaitReplicas,
     /// A node that may have been rolled back with its memory takes a new actor ID.

@@ -155,7 +155,15 @@ impl Membership {
         let peer = |number: MemberNumber, known: &RemoteMember| {
             let shards = known.essentials.map(|it| it.shards)?;
             let is_used = known.usable() && !self.is_avoided(number);
-            let liveness = if is_used { Opinion::Up } else { Opinion::Down };
+            let is_cut_off = known.state() == Some(MemberState::Alive)
+                && known.unreachable
+                && known.reached_by_relay
+                && !self.is_avoided(number);
+            let liveness = match (is_used, is_cut_off) {
+                (true, _) => Opinion::Up,
+                (false, true) => Opinion::CutOff,
+                (false, false) => Opinion::Down,
+            };
             Some(Peer { liveness, shards })
         };
         let peers =

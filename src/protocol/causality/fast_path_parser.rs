@@ -76,6 +76,14 @@ impl<'a> VersionVectorRef<'a> {
             && self.by_actor().all(|(actor, last)| last <= clock.base(actor))
     }
 
+    /// Whether this set is that of `clock`, given that it [is below](Self::is_below) it.
+    #[inline]
+    pub fn is_all_of(&self, clock: &DotSet) -> bool {
+        let mut own = self.by_actor();
+        self.closed == clock.closed()
+            && clock.by_actor().all(|(actor, _)| own.next() == Some((actor, clock.highest(actor))))
+    }
+
     /// Appends the encoding of the union with `other`. Returns `None` if the sets differ in
     /// `closed` or the union has more than 127 actors. The caller must then discard what was
     /// appended.

@@ -18,6 +18,8 @@ pub enum Liveness {
     /// The member does not answer at present, or its data lanes are closed, or it is stalled and
     /// requests can do without it.
     Down,
+    /// The member is down for this node, but others reach it.
+    CutOff,
 }
 
 /// The facts a shard needs to talk to another member.

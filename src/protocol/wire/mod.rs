@@ -80,7 +80,7 @@ pub use many_keys::key_range::{KeyBounds, ListedNames, NameRange, Selection};
 pub use many_keys::keys::*;
 pub use many_keys::typed_keys::{KeyQuery, KeyTypes, TypedKey, TypedKeyPage};
 pub use messages::batch::RECORD_BYTES;
-pub use messages::batch::WriteBatch;
+pub use messages::batch::{RivalCheck, WriteBatch};
 pub use messages::copy::{
     CopyLimit, CopyMessage, CopyProgress, Offer, OfferContent, PageLimits, StuckCause, StuckCopy,
 };

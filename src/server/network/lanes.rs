@@ -159,7 +159,8 @@ impl Lanes {
     pub(in crate::server) fn view_for_shard(&self) -> Option<View> {
         let mut view = self.view.clone()?;
         for (member, peer) in &mut view.peers {
-            if !self.all_open(*member) || self.closed_since_view.contains(member) {
+            let is_closed = !self.all_open(*member) || self.closed_since_view.contains(member);
+            if is_closed && peer.liveness == Liveness::Up {
                 peer.liveness = Liveness::Down;
             }
         }

@@ -17,7 +17,7 @@ use ringdove_protocol::types::{
 use ringdove_protocol::wire::{
     Action, Ballot, COMMANDS_BYTES_MAX, Command, CommandResult, Commands, Conditions, Expiry,
     FailureReason, Get, Increment, Level, Mark, Member, Operation, Payload, Receipt, Request,
-    Response, Results, ScoreConditions, SeenSubtotal, WriteBatch,
+    Response, Results, RivalCheck, ScoreConditions, SeenSubtotal, WriteBatch,
 };
 
 use super::random::{bytes, delta, dot, key, level, set, value};
@@ -258,8 +258,11 @@ fn stored_key(parent: Key) -> impl Strategy<Value = Key> {
 fn write_batch() -> impl Strategy<Value = WriteBatch> {
     let deltas = key()
         .prop_flat_map(|key| (Just(key.clone()), vec((stored_key(key), delta(value())), 1..4)));
-    (deltas, any::<(Option<u16>, bool)>(), set(), option::of(0..1u64 << 62)).prop_map(
-        |((key, deltas), (owed_to, local), needs, turn)| WriteBatch {
+    let check =
+        prop::sample::select(&[RivalCheck::None, RivalCheck::Additions, RivalCheck::All][..]);
+    (deltas, any::<(Option<u16>, bool)>(), set(), option::of(0..1u64 << 62), check).prop_map(
+        |((key, deltas), (owed_to, local), needs, turn, check)| WriteBatch {
+            rival_check: if owed_to.is_none() && turn.is_none() { check } else { RivalCheck::None },
             overwrites: false,
             turn: turn.filter(|_| owed_to.is_none()),
             key,

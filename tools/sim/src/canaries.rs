@@ -138,8 +138,13 @@ pub(crate) const ALL_FEATURES: &[Rule] = &[
 ];
 
 /// The rules of the preferred coordinator.
-const ROUTING: &[Rule] =
-    &[Rule::OneCoordinator, Rule::KeyQueue, Rule::OverwriteOnce, Rule::RouteInOrder];
+const ROUTING: &[Rule] = &[
+    Rule::OneCoordinator,
+    Rule::KeyQueue,
+    Rule::OverwriteOnce,
+    Rule::RouteInOrder,
+    Rule::RivalsAreTold,
+];
 
 /// The rules of confirmations.
 const CONFIRMATIONS: &[Rule] =

@@ -180,6 +180,8 @@ counts! {
     unknown_calls "unknown calls",
     /// Routed calls of a run without faults that were put in a serial order.
     exact_calls "routed calls in order",
+    /// Pairs of acknowledged increments of one cell that were in flight together.
+    concurrent_increments "concurrent increments",
     /// Requests that were served as batched commands.
     batched "batched commands",
     /// Those of them that read or write at the level one.

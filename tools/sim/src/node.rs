@@ -6,7 +6,7 @@
 //!
 //! Not here: when events arrive (`world`).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,6 +39,8 @@ pub(crate) struct Node {
     pub(crate) process: Option<Process>,
     /// The failure detector's state: whether each other member is considered up.
     pub(crate) peer_is_up: BTreeMap<MemberNumber, bool>,
+    /// The members that are down for this node only because their link is cut.
+    pub(crate) cut_off: BTreeSet<MemberNumber>,
     /// Members that the failure detector wrongly considers down, and until when.
     pub(crate) false_down: BTreeMap<MemberNumber, Duration>,
     /// Whether the failure detector says that requests do without this node itself.
@@ -200,6 +202,7 @@ impl Node {
             disks,
             process: None,
             peer_is_up: BTreeMap::new(),
+            cut_off: BTreeSet::new(),
             false_down: BTreeMap::new(),
             is_avoided: false,
             silent: Vec::new(),

@@ -68,7 +68,11 @@ impl Nodes {
     pub(crate) fn view(&self, node: usize, shards: &[u16]) -> View {
         let node = &self[node];
         let peers = node.peer_is_up.iter().map(|(member, up)| {
-            let liveness = if *up { Liveness::Up } else { Liveness::Down };
+            let liveness = match (*up, node.cut_off.contains(member)) {
+                (true, _) => Liveness::Up,
+                (false, true) => Liveness::CutOff,
+                (false, false) => Liveness::Down,
+            };
             (*member, Peer { liveness, shards: shards[self.index_of(*member)] })
         });
         let (me, ring) = (node.number, Arc::clone(&node.ring));

@@ -10,11 +10,12 @@ use ringdove_protocol::ring::{Token, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
     BatchedCommand, Command, CommandResult, Commands, ConfirmedReplica, Expiry, KeyAccess,
-    PlainKey, PutRef, REPLY_BYTES_MAX, Request, Write,
+    PlainKey, PutRef, REPLY_BYTES_MAX, Request, RivalCheck, Write,
 };
 
 use crate::shard::Shard;
 use crate::shard::commands::no_op::found_part_done;
+use crate::shard::commands::rivals;
 use crate::shard::commands::write_rules::{
     BatchBasis, Room, log_bytes, members_named, members_stored,
 };
@@ -182,6 +183,18 @@ impl<'a> Replica<'a> {
         if self.is_forwarded { timeout_of_replica(config.timeout_default) } else { 0 }
     }
 
+    /// Whether the command's reply must not be one that a rival has made wrong.
+    #[inline]
+    fn is_protected(&self, key: &[u8]) -> bool {
+        let BatchedCommand { token, terms, .. } = self.command;
+        rivals::is_protected(
+            &self.shard.core,
+            (token, key),
+            (terms.read, terms.write),
+            terms.options(),
+        )
+    }
+
     /// Whether the command may change the key with these [`Key::as_bytes`] now.
     fn may_update(&self, key: &[u8]) -> bool {
         let token = self.command.token;
@@ -217,7 +230,8 @@ impl<'a> Replica<'a> {
         let value = self.copy_value(&found, verdict.began_ms)?;
         let token = self.command.token;
         let terms = self.command.terms;
-        let delete = FastDelete { token, key, value, terms, strict, timeout_ms: self.timeout_ms() };
+        let (timeout_ms, minds_rivals) = (self.timeout_ms(), self.is_protected(key));
+        let delete = FastDelete { token, key, value, terms, strict, timeout_ms, minds_rivals };
         let Shard { core, puts, .. } = &mut *self.shard;
         puts.delete_fast(core, self.reply_to, delete).then(|| {
             self.written = Written::All;
@@ -282,6 +296,7 @@ impl<'a> Replica<'a> {
         let began_ms = self.verdict?.began_ms;
         let is_in_doubt = terms.is_some() && !self.replicas_agree(self.verdict?);
         let first_result = results.len();
+        let is_protected = terms.is_some() && self.is_protected(key.as_bytes());
         let Shard { core, commands: groups, puts, .. } = &mut *self.shard;
         let clock = terms.as_ref().map(|_| core.store.clock(token.slot()).clone());
         let stable = terms.as_ref().and_then(|it| groups.stable_clock(token.slot(), it.epoch()));
@@ -309,7 +324,11 @@ impl<'a> Replica<'a> {
         core.hold_notifications(self.reply_to, draft.take_notifications().collect());
         let terms = if must_confirm { terms.strict() } else { terms };
         let is_read_and_write = commands.is_read_and_write && !must_confirm;
-        let basis = BatchBasis { token, key, clock, is_read_and_write };
+        let rival_check = match is_protected {
+            true => rivals::check_for(&commands.commands, &results[first_result..]),
+            false => RivalCheck::None,
+        };
+        let basis = BatchBasis { token, key, clock, is_read_and_write, rival_check };
         let batch = basis.into_batch(core, draft);
         puts.send_batch_fast(core, self.reply_to, terms, &batch);
         self.written = if has_ended { Written::All } else { Written::Part };

@@ -13,8 +13,9 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{MemberNumber, Scope, Token};
 use ringdove_protocol::wire::{BatchRef, Decline, PeerMessage, StoreReason, WriteBatch};
 
-use super::Coordinator;
 use super::catch_up::PULL_INTERVAL;
+use super::{Coordinator, rivals};
+use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::put::replica_write::report_on_overwrite;
 use crate::shard::replies::Head;
@@ -28,10 +29,18 @@ const IN_FLIGHT_WAIT: Duration = Duration::from_millis(10);
 pub(in crate::shard) struct HeldAck {
     coordinator: MemberNumber,
     head: Head,
-    vote: AfterFsync,
+    vote: Vote,
     needs: DotSet,
     /// When the replica gives up, and declines the batch.
     deadline: Duration,
+}
+
+/// How a replica acknowledges a batch.
+#[derive(Debug)]
+enum Vote {
+    Plain(AfterFsync),
+    /// It names these rivals.
+    Beside(DotSet),
 }
 
 impl Coordinator<'_> {
@@ -51,12 +60,16 @@ impl Coordinator<'_> {
                     self.on_clock_grown(head.slot);
                     return self.core.send(from, head, PeerMessage::Declined(Decline::Unsettled));
                 }
-                AfterFsync::SerialVoted(from, head)
+                Vote::Plain(AfterFsync::SerialVoted(from, head))
             }
             None => {
                 // The frame's own token is not verified.
                 let last = batch.deltas.last().and_then(|(_, delta)| delta.dots().next());
-                self.apply_batch(Token::of(&batch.key), batch.deltas);
+                let token = Token::of(&batch.key);
+                let deltas = batch.deltas.iter().map(|(key, delta)| (key, delta));
+                let rivals =
+                    rivals::find(self.core, token, (batch.rival_check, &batch.needs), deltas);
+                self.apply_batch(token, batch.deltas);
                 if batch.overwrites {
                     self.on_clock_grown(head.slot);
                     let entry = self.core.local_entry(head.slot, &batch.key);
@@ -65,7 +78,10 @@ impl Coordinator<'_> {
                         return;
                     }
                 }
-                AfterFsync::Voted(from, head)
+                match rivals.is_empty() {
+                    true => Vote::Plain(AfterFsync::Voted(from, head)),
+                    false => Vote::Beside(rivals),
+                }
             }
         };
         self.on_clock_grown(head.slot);
@@ -73,13 +89,23 @@ impl Coordinator<'_> {
         if batch.needs.is_within(self.core.store.clock(head.slot))
             || self.core.has_no_vote(head.slot, head.scope)
         {
-            return self.core.when_synced(vote);
+            return self.cast(vote, from, head);
         }
         let (id, now) = (self.core.ids.draw(), self.core.now.elapsed);
         let deadline = now + self.core.config.timeout_default;
         let held = HeldAck { coordinator: from, head, vote, needs: batch.needs, deadline };
         self.state.held_acks.insert(id, now + IN_FLIGHT_WAIT, 0, held);
         self.state.behind.insert((head.slot, id));
+    }
+
+    fn cast(&mut self, vote: Vote, to: MemberNumber, head: Head) {
+        match vote {
+            Vote::Plain(then) => self.core.when_synced(then),
+            Vote::Beside(rivals) => {
+                let message = PeerMessage::StoredBeside(rivals);
+                self.core.answer_when_synced(DeferredAnswer::Vote(to, head, message));
+            }
+        }
     }
 
     fn apply_batch(&mut self, token: Token, deltas: Vec<(Key, Delta<Value>)>) {
@@ -100,11 +126,11 @@ impl Coordinator<'_> {
         &mut self,
         from: MemberNumber,
         head: Head,
-        BatchRef { needs, store, .. }: &BatchRef<'_>,
+        BatchRef { needs, checks_rivals, store, .. }: &BatchRef<'_>,
     ) -> bool {
         let core = &mut self.core;
         let bytes = (store.key.len() + store.value.map_or(0, |it| it.as_bytes().len())) as u64;
-        // Every reason to decline or to hold the acknowledgement leads to the slow path.
+        // Every reason to decline, to hold the acknowledgement or to look for rivals leads to the slow path.
         let fits =
             core.replicas.others(head.slot).is_some_and(|it| it.replica_set_epoch == head.epoch)
                 && core.unsynced.len() + self.state.held_acks.len() < core.config.unsynced_max
@@ -112,7 +138,8 @@ impl Coordinator<'_> {
                 && !core.is_key_memory_full()
                 && core.check_disk(bytes, true).is_ok()
                 && !core.is_retired(store.dot.actor)
-                && needs.is_below(core.store.clock(head.slot));
+                && needs.is_below(core.store.clock(head.slot))
+                && (!checks_rivals || needs.is_all_of(core.store.clock(head.slot)));
         if !fits || !core.apply_encoded(head.token, store) {
             return false;
         }
@@ -151,7 +178,7 @@ impl Coordinator<'_> {
             return self.state.held_acks.restore(id, held);
         }
         self.forget_held(id, &held);
-        self.core.when_synced(held.vote);
+        self.cast(held.vote, held.coordinator, held.head);
     }
 
     fn forget_held(&mut self, id: u64, held: &HeldAck) {

@@ -9,17 +9,19 @@ use ringdove_protocol::causality::DotSet;
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::types::Subkey;
 use ringdove_protocol::wire::{
-    Command, FailureCode, FailureReason, HistoryCommand, Level, Options, Outcome, Response, literal,
+    Command, FailureCode, FailureReason, HistoryCommand, Level, Options, Outcome, Response,
+    RivalCheck, literal,
 };
 
 use super::Coordinator;
 use super::group::{Group, Job, Stage};
+use super::rivals::{check_for, is_protected};
 use super::write_rules::{BatchBasis, Room, log_bytes, members_named, members_stored};
 use crate::expiry::commands::{Request, Treatment};
 use crate::shard::execution::{Draft, Execution, Progress, Stop};
 use crate::shard::in_flight::fault::scheduling_fault;
 use crate::shard::in_flight::gate::Held;
-use crate::shard::in_flight::typed::{ReplyForm, Survey, timeout_ms};
+use crate::shard::in_flight::typed::{ReplyForm, Survey, Terms, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
 
@@ -170,12 +172,33 @@ impl Coordinator<'_> {
         // An unfinished job may have written a part of the batch.
         let is_background = group.finished.iter().chain(&group.jobs).all(is_sweep);
         let plan = if is_background { plan.without_hints() } else { plan };
-        let basis = BatchBasis { token: group.token, key: &group.key, clock, is_read_and_write };
+        let rival_check = self.rival_check(&group);
+        let basis = BatchBasis {
+            token: group.token,
+            key: &group.key,
+            clock,
+            is_read_and_write,
+            rival_check,
+        };
         let batch = basis.into_batch(self.core, round.draft);
         group.stage = Stage::Writing;
         self.state.groups.rearm(id, self.timer_after(&group));
         self.state.groups.restore(id, group);
         self.puts.write_batch(self.core, self.hints, ReplyTo::Group(id), plan, batch);
+    }
+
+    /// The rivals that would make a result of the group's batch wrong.
+    fn rival_check(&self, group: &Group) -> RivalCheck {
+        let Terms { read, write, options, .. } = group.terms;
+        let key = (group.token, group.key.as_bytes());
+        if !write.is_some_and(|(write, _)| is_protected(self.core, key, (read, write), options)) {
+            return RivalCheck::None;
+        }
+        let jobs = group.finished.iter().chain(group.jobs.front().filter(|job| job.has_begun));
+        // The reply to an overwrite or a renewal tells nothing of the state before it.
+        let jobs = jobs.filter(|job| matches!(job.request.form, ReplyForm::Results));
+        let checks = jobs.map(|job| check_for(&job.request.commands.commands, &job.results));
+        checks.max().unwrap_or_default()
     }
 
     /// Checks that the group's batch can meet its level. A read that deletes expired values needs a

@@ -8,7 +8,9 @@ use ringdove_protocol::causality::DotSet;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::rules::{Rule, holds};
-use ringdove_protocol::wire::{Command, Commands, FailureReason, RECORD_BYTES, WriteBatch};
+use ringdove_protocol::wire::{
+    Command, Commands, FailureReason, RECORD_BYTES, RivalCheck, WriteBatch,
+};
 
 use crate::shard::core::Core;
 use crate::shard::execution::Draft;
@@ -60,6 +62,8 @@ pub(in crate::shard) struct BatchBasis<'a> {
     pub(in crate::shard) clock: DotSet,
     /// See [`Commands::is_read_and_write`].
     pub(in crate::shard) is_read_and_write: bool,
+    /// The rivals that would make their results wrong.
+    pub(in crate::shard) rival_check: RivalCheck,
 }
 
 impl BatchBasis<'_> {
@@ -72,6 +76,7 @@ impl BatchBasis<'_> {
         }
         let is_plain = self.is_read_and_write && draft.is_plain(core, self.token, self.key);
         let needs = if holds(Rule::BatchInOrder) && !is_plain { self.clock } else { DotSet::EMPTY };
-        WriteBatch::new(self.key.clone(), needs, draft.deltas)
+        let batch = WriteBatch::new(self.key.clone(), needs, draft.deltas);
+        WriteBatch { rival_check: self.rival_check, ..batch }
     }
 }

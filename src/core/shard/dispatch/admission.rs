@@ -182,6 +182,13 @@ impl Shard {
                 let routed = RoutedRequest { origin, token, scope, request, arrived };
                 return self.router.route(&mut self.core, forwards, routed);
             }
+            (ReplyTo::Member(..), options)
+                if options.routed
+                    && keyed.is_some_and(|it| !it.forwarded)
+                    && request.wait_ms().is_none() =>
+            {
+                return self.forwards.continue_detour(&mut self.core, reply_to, request);
+            }
             (ReplyTo::Member(member, _), options)
                 if options.routed
                     && is_replica

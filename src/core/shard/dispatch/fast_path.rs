@@ -45,6 +45,7 @@ use ringdove_protocol::wire::{
 use crate::shard::Shard;
 use crate::shard::event::{Effect, Event, Now, Origin};
 use crate::shard::fast_path_switch::is_enabled;
+use crate::shard::forward::detour::is_on_detour;
 use crate::shard::forward::{Preference, can_coordinate};
 use crate::shard::get::fetch_fast;
 use crate::shard::in_flight::send_buffer::To;
@@ -339,6 +340,7 @@ impl Shard {
         let scope = Options::from_flags(header.flags).scope();
         let (core, head) = (&mut self.core, Head { slot, token, request, epoch, scope });
         match message {
+            MessageRef::Put(_) if is_on_detour(header) => false,
             MessageRef::Put(_) | MessageRef::Get(_) => {
                 let options = Options::from_flags(header.flags);
                 self.try_request(ReplyTo::Member(from, request), token, options, message)

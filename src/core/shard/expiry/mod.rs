@@ -248,6 +248,7 @@ impl Removals {
                 token,
                 key: key.as_bytes(),
                 value: dot,
+                minds_rivals: false,
                 strict: true,
                 timeout_ms: 0,
             };

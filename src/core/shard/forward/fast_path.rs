@@ -216,6 +216,7 @@ impl Forwards {
             untried: fast.buffers.replicas[1..].iter().copied().collect(),
             passed_over: Vec::new(),
             preferred: fast.is_routed.then(|| fast.replica()),
+            via: None,
             wait_until: None,
             deadline: fast.began + timeout,
             patience: timeout / core.config.hedge_divisor,

@@ -13,6 +13,7 @@
 //! It answers a read from
 //! its hints if the read is available or at level one (`ready`).
 
+pub(super) mod detour;
 mod fast_path;
 mod handover;
 mod key_order;
@@ -66,6 +67,14 @@ struct Route {
     replicas: Vec<MemberNumber>,
     /// The preferred replica of a routed request.
     preferred: Option<MemberNumber>,
+    /// The replica that is asked to pass the request on (`detour`).
+    via: Option<MemberNumber>,
+}
+
+impl Route {
+    fn along(replicas: Vec<MemberNumber>) -> Self {
+        Route { replicas, preferred: None, via: None }
+    }
 }
 
 /// What decides when the timer of a new request first fires.
@@ -97,6 +106,8 @@ pub(super) struct Forward {
     passed_over: Vec<MemberNumber>,
     /// The preferred replica of a routed request, until the request has gone to another.
     preferred: Option<MemberNumber>,
+    /// The replica that is asked to pass the request on (`detour`).
+    via: Option<MemberNumber>,
     /// When the wait of a watch ends. Its timeout counts from then.
     wait_until: Option<Duration>,
     deadline: Duration,
@@ -136,7 +147,7 @@ impl Forwards {
         let is_ordered = request.wait_ms().is_none();
         let mut replicas = Vec::new();
         self.order_replicas(core, (token, request.options()), is_ordered, &mut replicas);
-        self.forward_along(core, reply_to, request, Route { replicas, preferred: None });
+        self.forward_along(core, reply_to, request, Route::along(replicas));
     }
 
     fn forward_along(
@@ -144,7 +155,7 @@ impl Forwards {
         core: &mut Core,
         reply_to: ReplyTo,
         request: Request,
-        Route { replicas, preferred }: Route,
+        Route { replicas, preferred, via }: Route,
     ) {
         let spec = request.spec();
         let (bytes, is_safe_to_retry) = (spec.bytes as u64, spec.effect == SideEffect::None);
@@ -179,6 +190,7 @@ impl Forwards {
             untried: replicas.into(),
             passed_over: Vec::new(),
             preferred,
+            via,
             wait_until,
             deadline,
             patience,
@@ -586,7 +598,7 @@ fn send_to_next_replica(core: &mut Core, id: u64, forward: &mut Forward) {
     while let Some(replica) = forward.untried.pop_front() {
         // The replica may have gone down since the list was made.
         let Some(view) = core.view.as_ref().filter(|view| view.is_up(replica)) else { continue };
-        let mut message = forwarded_message(core, forward);
+        let mut message = forwarded_message(core, forward, replica);
         if forward.options.available && !zones::is_in_scope(view, forward.options, replica) {
             message = request_for_other_zone(message);
             forward.out_of_scope.push(replica);
@@ -615,16 +627,17 @@ fn hints_suffice(forward: &Forward, hints: &Hints) -> bool {
 }
 
 /// The request as a replica gets it.
-fn forwarded_message(core: &Core, forward: &Forward) -> Request {
+fn forwarded_message(core: &Core, forward: &Forward, to: MemberNumber) -> Request {
     let wait = forward.wait_until.map(|until| until.saturating_sub(core.now.elapsed));
     let left = forward.deadline.saturating_sub(core.now.elapsed + wait.unwrap_or_default());
     let mut request = forward.request.clone();
     if let Some(wait) = wait {
         request.limit_wait(wait.as_millis() as u64);
     }
+    let is_on_detour = forward.via == Some(to) && request.options().routed;
     let hop = request.hop_mut().expect("a request about a key");
     *hop.timeout_ms = timeout_of_replica(left);
-    *hop.forwarded = true;
+    *hop.forwarded = !is_on_detour;
     request
 }
 

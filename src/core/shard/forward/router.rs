@@ -15,7 +15,7 @@ use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{Request, literal};
 
 use super::preference::{Preference, can_coordinate, is_silent, probe};
-use super::{Forwards, Route};
+use super::{Forwards, Route, detour};
 use crate::shard::core::Core;
 use crate::shard::event::Origin;
 use crate::shard::in_flight::client_routes::ClientKey;
@@ -108,6 +108,8 @@ impl Router {
         let mut replicas = Vec::new();
         preference.order(core, is_skipped, &mut replicas);
 
+        let via =
+            detour::choose(core, preferred.filter(|_| !is_wait), keyed.options, &mut replicas);
         let first = replicas.first().copied();
         let client_key = ClientKey::of(origin, token);
         // The lanes of a node that returns open one by one, so a replica that seems down may coordinate.
@@ -140,7 +142,12 @@ impl Router {
             core.metrics.diverted += u64::from(first != preferred);
             core.ready.push_back(Ready::Coordinate(reply_to, Box::new(request)));
         } else {
-            forwards.forward_along(core, reply_to, request, Route { replicas, preferred });
+            forwards.forward_along(
+                core,
+                reply_to,
+                request,
+                Route { replicas, preferred: preferred.filter(|_| via.is_none()), via },
+            );
         }
     }
 

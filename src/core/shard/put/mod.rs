@@ -50,8 +50,8 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Epoch, MemberNumber, Slot, Token};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
-    Basis, FailureReason, Level, Options, Outcome, Put, PutReply, Response, StoreReason, Write,
-    WriteBatch, literal,
+    Basis, FailureReason, Level, Options, Outcome, Put, PutReply, Response, RivalCheck,
+    StoreReason, Write, WriteBatch, literal,
 };
 
 use super::core::Core;
@@ -108,6 +108,8 @@ pub(super) struct PutRequest {
     /// Whether replicas report the values that this write does not cover. True for the first write
     /// of an overwrite.
     overwrites: bool,
+    /// Whether a replica does not count that reports rivals (`commands::rivals`).
+    minds_rivals: bool,
     /// The uncovered values that the counted replicas have reported, including this one.
     uncovered: DotSet,
     /// Whether local siblings are being read to find uncovered values. Until that ends, the local
@@ -391,6 +393,7 @@ impl Puts {
             token,
             operation,
             overwrites,
+            minds_rivals: batch.as_ref().is_some_and(|it| it.rival_check != RivalCheck::None),
             uncovered: DotSet::EMPTY,
             checking_uncovered,
             applied_while_copying: overwrites && core.is_still_copying(slot, options.scope()),
@@ -477,7 +480,7 @@ impl Puts {
     }
 
     /// Handles a replica's acknowledgement. `uncovered` holds the values that it reports for an
-    /// overwrite, or its clock for a serial operation.
+    /// overwrite, its clock for a serial operation, or the rivals of another write.
     pub(super) fn on_stored(
         &mut self,
         core: &mut Core,
@@ -497,7 +500,8 @@ impl Puts {
         // A member that is not in `ack_states` is no replica any more, and does not count.
         if let Some(state) = put.ack_states.get_mut(&from) {
             *state = AckState::Acked;
-            if put.is_in_scope(core, from) {
+            let has_met_rival = put.minds_rivals && uncovered.is_some();
+            if put.is_in_scope(core, from) && !has_met_rival {
                 put.acks.add_replica(from);
             }
             match uncovered {

@@ -6,11 +6,12 @@
 
 use ringdove_protocol::causality::{Delta, Dot, DotSet, Value};
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::{MemberNumber, Scope};
+use ringdove_protocol::ring::{MemberNumber, Scope, Token};
 use ringdove_protocol::rules::{Rule, holds};
-use ringdove_protocol::wire::{Decline, PeerMessage, Store, StoreReason, StoreRef};
+use ringdove_protocol::wire::{Decline, PeerMessage, RivalCheck, Store, StoreReason, StoreRef};
 
 use super::{check_uncovered, is_simple_delete};
+use crate::shard::commands::rivals;
 use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::flow_control::copy_flow::CopiedBytes;
@@ -45,7 +46,22 @@ pub(in crate::shard) fn on_store(core: &mut Core, from: MemberNumber, head: Head
         core.patched.insert(head.slot);
     }
     let dot = delta.dots().next();
+    let is_delete = reason == StoreReason::Write && !overwrites && delta.deleted.is_some();
+    // A `DEL` travels as a plain delete. The coordinator of any other ignores the report.
+    let rivals = match is_delete {
+        true => rivals::find(
+            core,
+            Token::of(&key),
+            (RivalCheck::All, &DotSet::EMPTY),
+            [(&key, &delta)].into_iter(),
+        ),
+        false => DotSet::EMPTY,
+    };
     let live = core.apply(head.slot, &key, delta);
+    if !rivals.is_empty() {
+        let message = PeerMessage::StoredBeside(rivals);
+        return core.answer_when_synced(DeferredAnswer::Vote(from, head, message));
+    }
     if overwrites && report_on_overwrite(core, (from, head), key, dot.filter(|_| live.others)) {
         return;
     }
@@ -108,6 +124,7 @@ pub(in crate::shard) fn store_fast(
     if !fits || clock.contains(dot) || !seen.is_below(clock) {
         return false;
     }
+    let has_seen_all = value.is_some() || seen.is_all_of(clock);
     let found = core.store.find(slot, token, key);
     // A value that the writer had not seen would stay as a sibling.
     let replaces = |found: &FoundKey| found.value.is_none_or(|(old, _)| seen.names(old));
@@ -118,6 +135,8 @@ pub(in crate::shard) fn store_fast(
             core.store.stage_value((slot, token, key), found, dot, value);
         }
         None if !is_simple_delete(&found) => return false,
+        // Another delete may have come first.
+        None if !has_seen_all && core.store.has_deletes(slot) => return false,
         None => core.store.stage_delete((slot, token, key), dot),
     }
     core.staged_in(slot);

@@ -5,7 +5,7 @@
 
 use ringdove_protocol::ring::{MemberNumber, View};
 use ringdove_protocol::wire::{
-    KeepHint, Payload, PeerMessage, Relay, Store, StoreReason, WriteBatch,
+    KeepHint, Payload, PeerMessage, Relay, RivalCheck, Store, StoreReason, WriteBatch,
 };
 
 use super::routes::Routes;
@@ -130,6 +130,7 @@ pub(super) fn send_hint(core: &mut Core, id: u64, put: &mut PutRequest, owed_to:
                 Some(batch) => Payload::WriteBatch(WriteBatch {
                     owed_to: Some(owed_to),
                     overwrites: false,
+                    rival_check: RivalCheck::None,
                     ..batch
                 }),
                 None => PeerMessage::KeepHint(KeepHint {

@@ -53,3 +53,14 @@ pub(in crate::shard) fn replicas_needed(
     let zone = view.zone_of(view.me).unwrap_or_default().to_owned();
     Err(literal::TooFewReplicasInZone { zone, level, needed, replicas }.build())
 }
+
+/// Whether a request is promised exact answers: it counts a majority of all replicas, and its client
+/// has not asked for less.
+#[inline]
+pub(in crate::shard) fn is_exact(view: &View, slot: Slot, level: Level, options: Options) -> bool {
+    let is_majority = || {
+        let copies = view.ring.replica_set(slot).len();
+        2 * level.needed(copies) > copies
+    };
+    !options.is_local_or_available() && (level == Level::Quorum || is_majority())
+}

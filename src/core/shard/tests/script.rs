@@ -34,6 +34,7 @@
 //! double                           delivers every message twice
 //! later n1                         makes disk reads asynchronous
 //! split "1,2" "3,4,5" · suspect n1 n2 · up · stop n1 · start n1 · crash n1 · heal
+//! suspect n1 n2 relayed            n1 also knows that other members reach n2
 //! resume n1                        restarts with the actor ID that the process began with
 //! reboot n1                        starts a stopped node, which cannot prove that it has lost nothing
 //! return n1                        starts a stopped node, which takes its keys back with a handover
@@ -505,7 +506,11 @@ impl ScriptRunner {
             "fsync" => drop(cluster.unsyncing.remove(&args.node(0)?)),
             "fail-fsync" => cluster.disk(args.node(0)?).fail_next(DiskCall::Sync),
             "break" => cluster.break_lane(args.node(0)?, args.node(1)?),
-            "suspect" => cluster.suspect(args.node(0)?, args.node(1)?),
+            "suspect" => {
+                let (node, other) = (args.node(0)?, args.node(1)?);
+                cluster.cut_off.extend(args.has("relayed").then_some((node, other)));
+                cluster.suspect(node, other);
+            }
             "slow" | "well" => cluster.set_slow(args.node(0)?, name == "slow"),
             "stop" => cluster.stop(args.node(0)?),
             "start" => cluster.start(args.node(0)?),

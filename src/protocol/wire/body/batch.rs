@@ -9,7 +9,7 @@ use crate::fields::{Malformed, WriteFields};
 use crate::key::{Key, is_tagged_bucket, without_history_mark};
 use crate::ring::{MemberNumber, Token};
 use crate::types::Subkey;
-use crate::wire::{Ballot, FLAG_LOCAL, FLAG_OVERWRITES, Mark, WriteBatch};
+use crate::wire::{Ballot, FLAG_LOCAL, FLAG_OVERWRITES, Mark, RivalCheck, WriteBatch};
 
 /// The fewest bytes of a key and its delta.
 const DELTA_BYTES: usize = 4 + 4;
@@ -91,7 +91,7 @@ impl WriteBatch {
 /// | field | form |
 /// |---|---|
 /// | key | key |
-/// | purpose | 0; or 1 and `owed_to` as u16; or 2 and `turn` as a varint |
+/// | purpose | 0; or 1 and `owed_to` as u16; or 2 and `turn` as a varint; or 3 or 4 for a `rival_check` |
 /// | needs | set |
 /// | deltas | count, at least 1 without a `turn`; for each its key or subkey, and the delta |
 impl Body for WriteBatch {
@@ -107,7 +107,11 @@ impl Body for WriteBatch {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_key(&self.key);
         match (self.owed_to, self.turn) {
-            (None, None) => out.put_byte(0),
+            (None, None) => out.put_byte(match self.rival_check {
+                RivalCheck::None => 0,
+                RivalCheck::Additions => 3,
+                RivalCheck::All => 4,
+            }),
             (Some(member), _) => {
                 out.put_byte(1);
                 out.put_u16_le(member.0);
@@ -123,10 +127,12 @@ impl Body for WriteBatch {
 
     fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let key = fields.client_key()?;
-        let (owed_to, turn) = match fields.reader.byte()? {
-            0 => (None, None),
-            1 => (Some(MemberNumber(fields.reader.u16_le()?)), None),
-            2 => (None, Some(take_turn(fields)?)),
+        let (owed_to, turn, rival_check) = match fields.reader.byte()? {
+            0 => (None, None, RivalCheck::None),
+            1 => (Some(MemberNumber(fields.reader.u16_le()?)), None, RivalCheck::None),
+            2 => (None, Some(take_turn(fields)?), RivalCheck::None),
+            3 => (None, None, RivalCheck::Additions),
+            4 => (None, None, RivalCheck::All),
             _ => return Err(Malformed("a batch of an unknown purpose")),
         };
         let needs = fields.set()?;
@@ -135,7 +141,7 @@ impl Body for WriteBatch {
         if deltas.is_empty() && turn.is_none() {
             return Err(Malformed("a batch without deltas"));
         }
-        Ok(WriteBatch { key, owed_to, local: false, overwrites: false, needs, deltas, turn })
+        Ok(WriteBatch { owed_to, turn, rival_check, ..WriteBatch::new(key, needs, deltas) })
     }
 }
 

@@ -78,6 +78,8 @@ pub struct BatchRef<'a> {
     pub key: &'a [u8],
     /// The coordinator's clock before the batch.
     pub needs: VersionVectorRef<'a>,
+    /// Whether the batch has a [`RivalCheck`](super::RivalCheck).
+    pub checks_rivals: bool,
     /// The write, whose key is the subkey.
     pub store: StoreRef<'a>,
 }
@@ -380,14 +382,18 @@ impl<'a> BatchRef<'a> {
     pub fn read(body: &'a [u8]) -> Option<Self> {
         let mut reader = Reader::new(body);
         let key = key(reader.byte_string().ok()?)?;
-        let is_hint = reader.byte().ok()? != 0;
-        let needs = VersionVectorRef::read(&mut reader).filter(|_| !is_hint)?;
+        let checks_rivals = match reader.byte().ok()? {
+            0 => false,
+            3 | 4 => true,
+            _ => return None,
+        };
+        let needs = VersionVectorRef::read(&mut reader)?;
         let (deltas, subkey) = (reader.byte().ok()?, reader.byte_string().ok()?);
         let is_one_subkey =
             deltas == 1 && Subkey::parse(subkey).is_some() && parts(subkey) == parts(key);
         let store = StoreRef::read_delta(subkey, reader)
             .filter(|it| is_one_subkey && it.value.is_some())?;
-        Some(BatchRef { key, needs, store })
+        Some(BatchRef { key, needs, checks_rivals, store })
     }
 }
 

@@ -197,9 +197,12 @@ fn a_batch_is_read_in_place_only_as_the_decoder_reads_it() {
     let changed = |at: usize, byte| [&body[..at], &[byte], &body[at + 1..]].concat();
     let changed = (0..body.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| changed(at, byte)));
     for body in changed.chain((0..body.len()).map(|len| body[..len].to_vec())) {
-        let Some(BatchRef { key, needs, store }) = BatchRef::read(&body) else { continue };
+        let Some(BatchRef { key, needs, checks_rivals, store }) = BatchRef::read(&body) else {
+            continue;
+        };
         let decoded = Payload::decode(&Header::new(Kind::WriteBatch), &body.clone().into());
         let Ok(Payload::WriteBatch(batch)) = decoded else { panic!("{body:?}: {decoded:?}") };
+        assert_eq!(checks_rivals, batch.rival_check != crate::wire::RivalCheck::None);
         let [(subkey, delta)] = &batch.deltas[..] else { panic!("{batch:?}") };
         let [(dot, value)] = &delta.values[..] else { panic!("{batch:?}") };
         let (mut fields, mut read) = (Vec::new(), Vec::new());

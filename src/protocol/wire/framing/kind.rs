@@ -151,7 +151,7 @@ kinds! {
     Fetched = 37, Lane, Answers, 0;
     /// The fallback has made the hint durable.
     Kept = 38, Lane, Answers, 0;
-    /// The replica has made an overwrite durable, beside values that it did not cover.
+    /// The replica has made a write durable, beside changes that it did not cover.
     StoredBeside = 39, Lane, Answers, 0;
     /// Replicates a write, and asks the replica to pass it on within its zone.
     Relay = 40, Lane, Brings, FLAG_OVERWRITES | FLAG_LOCAL;

@@ -29,6 +29,21 @@ pub struct WriteBatch {
     /// For a step of a serial operation, the turn that the batch commits, or 0. Such a batch may
     /// have no deltas, is never kept as hints, and is acknowledged only after a real fsync.
     pub turn: Option<u64>,
+    /// The concurrent changes that a replica reports. Only a batch without `owed_to` and `turn` has any.
+    pub rival_check: RivalCheck,
+}
+
+/// Which changes of the same members and values, unseen by the coordinator, make a command's reply
+/// wrong. Protocol 11 knows only `None`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RivalCheck {
+    /// The reply does not depend on the state, or its client accepts that it may be wrong.
+    #[default]
+    None,
+    /// Increments and written members. Removals do not count, because any replica removes what has expired.
+    Additions,
+    /// Removals too.
+    All,
 }
 
 /// A generous estimate of what one delta adds to the log besides its key and value.
@@ -52,6 +67,7 @@ impl WriteBatch {
             needs,
             deltas,
             turn: Some(turn),
+            rival_check: RivalCheck::None,
         }
     }
 

@@ -39,7 +39,7 @@ pub(crate) struct Circumstances<'a> {
 }
 
 /// The calls on one key that may have had an effect.
-struct OfKey<'a> {
+pub(super) struct OfKey<'a> {
     run: Circumstances<'a>,
     history: &'a Calls,
     key: &'a TypedKey,
@@ -84,7 +84,7 @@ fn is_increment(call: &Call) -> bool {
 }
 
 impl<'a> OfKey<'a> {
-    fn new(history: &'a Calls, key: usize, run: Circumstances<'a>) -> Self {
+    pub(super) fn new(history: &'a Calls, key: usize, run: Circumstances<'a>) -> Self {
         let calls = history.all.iter().filter(|call| call.key == key && !call.is_refused());
         OfKey { run, history, key: &history.keys[key], calls: calls.collect() }
     }
@@ -104,10 +104,7 @@ impl<'a> OfKey<'a> {
             let is_owed = is_visible
                 && !added.is_refused()
                 && (self.knows(read, added) || self.calls.iter().any(passes_on));
-            let is_lost = is_owed
-                && !self.calls.iter().any(|it| self.may_remove(it, added, cell, read))
-                && !self.calls.iter().any(|it| self.may_expire(it, added, read));
-            return if is_lost {
+            return if is_owed && !self.may_be_gone(added, read) {
                 broken("lost addition", format!("lacks {added}"))
             } else {
                 Ok(())
@@ -125,6 +122,14 @@ impl<'a> OfKey<'a> {
             true => broken("outlived", format!("shows {added}, which has expired")),
             false => Ok(()),
         }
+    }
+
+    /// Whether an addition may have been removed, or may have expired, before the end of `read`.
+    pub(super) fn may_be_gone(&self, added: &Call, read: &Call) -> bool {
+        let cell = added.deed.adds_to().expect("an addition");
+        let may_end =
+            |it: &&Call| self.may_remove(it, added, cell, read) || self.may_expire(it, added, read);
+        self.calls.iter().any(may_end)
     }
 
     fn is_string(&self, cell: usize) -> bool {

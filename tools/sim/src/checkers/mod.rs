@@ -17,6 +17,7 @@
 //! - [`commands`]: an increment or a member stays until a reset sees it or it expires, and no
 //!   longer.
 //! - [`exact`]: while nothing fails, the routed writes of a key have a serial order.
+//! - [`twice`]: whatever fails, one of two acknowledged increments has read the other.
 //! - [`kept_ttl`]: a write that races with a TTL does not leave its key without one.
 //! - [`listings`]: a list has every key that a quorum read is sure to find.
 //!
@@ -51,6 +52,7 @@ pub(crate) mod serial;
 mod session;
 pub(crate) mod snapshots;
 pub(crate) mod transactions;
+pub(crate) mod twice;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -12,7 +12,7 @@ use ringdove_protocol::types::DataType;
 
 use crate::calls::{Call, Deed};
 use crate::checkers::commands::{Circumstances, check};
-use crate::checkers::{Violation, exact, kept_ttl, leases, listings, serial};
+use crate::checkers::{Violation, exact, kept_ttl, leases, listings, serial, twice};
 use crate::history::Outcome;
 use crate::world::World;
 
@@ -75,6 +75,9 @@ impl World {
             cluster.violations.extend(listed.err());
             if disks_kept && cluster.mix.moves.is_none() {
                 cluster.violations.extend(kept_ttl::check(calls, run, &mut cluster.counts).err());
+            }
+            if disks_kept && cluster.mix.coordinator.is_preferred() {
+                cluster.violations.extend(twice::check(calls, run, &mut cluster.counts).err());
             }
             if mix.is_exact {
                 match exact::check(calls) {

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ringdove_control::{Activity, Control, Event, Watchdog};
-use ringdove_protocol::ring::{Ring, View};
+use ringdove_protocol::ring::{Liveness, Ring, View};
 use ringdove_protocol::wire::LaneCheck;
 
 use crate::cluster::Cluster;
@@ -207,6 +207,8 @@ impl World {
             let is_up = view.is_up(*member);
             newly_down.extend((std::mem::replace(was_up, is_up) && !is_up).then_some(*member));
         }
+        let cut_off = view.peers.iter().filter(|(_, peer)| peer.liveness == Liveness::CutOff);
+        it.cut_off = cut_off.map(|(member, _)| *member).collect();
         it.is_avoided = view.is_avoided;
         it.silent.clone_from(&view.silent);
         if it.answers() {

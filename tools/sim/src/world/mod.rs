@@ -518,10 +518,15 @@ impl World {
         let mut changed = false;
         for member in members {
             let other = self.cluster.nodes.index_of(member);
-            let heard = self.cluster.nodes[other].seems_alive(self.cluster.now)
-                && !self.cluster.nodes.is_gone(member)
-                && self.cluster.network.is_open(node, other)
-                && self.cluster.network.is_open(other, node);
+            let Cluster { nodes, network, now, .. } = &self.cluster;
+            let is_alive = nodes[other].seems_alive(*now) && !nodes.is_gone(member);
+            let is_linked = |a, b| network.is_open(a, b) && network.is_open(b, a);
+            let heard = is_alive && is_linked(node, other);
+            let relays =
+                |it: usize| nodes[it].answers() && is_linked(node, it) && is_linked(it, other);
+            let is_cut_off = is_alive && !heard && (0..nodes.len()).any(relays);
+            let cut_off = &mut self.cluster.nodes[node].cut_off;
+            changed |= if is_cut_off { cut_off.insert(member) } else { cut_off.remove(&member) };
             let forced_down = self.cluster.nodes[node]
                 .false_down
                 .get(&member)

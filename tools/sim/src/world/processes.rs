@@ -58,6 +58,7 @@ impl World {
             .trace
             .line(self.cluster.now, || format!("n{} starts, {actor_nonce:x?}", node + 1));
         self.cluster.nodes[node].peer_is_up.clear();
+        self.cluster.nodes[node].cut_off.clear();
         self.cluster.track_members(node);
         for shard in 0..self.cluster.nodes[node].disks.len() {
             self.cluster.schedule_segment_job(node, shard, SEGMENT_TAKES);

@@ -168,6 +168,7 @@ impl Puts {
             dot: put.dot,
             operation: put.operation,
             overwrites: put.overwrites,
+            minds_rivals: put.minds_rivals,
             uncovered: DotSet::EMPTY,
             checking_uncovered: false,
             applied_while_copying: false,

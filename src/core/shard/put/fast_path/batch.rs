@@ -2,7 +2,7 @@
 
 use ringdove_protocol::ring::{Epoch, Token};
 use ringdove_protocol::wire::{
-    BatchedCommand, Header, Kind, Level, Options, Put, Write, WriteBatch,
+    BatchedCommand, Header, Kind, Level, Options, Put, RivalCheck, Write, WriteBatch,
 };
 
 use super::{FAST_PUT_BYTES_MAX, FastPut, send_incoming};
@@ -132,6 +132,7 @@ impl Puts {
             options,
             overwrites: false,
             is_delete: false,
+            minds_rivals: batch.rival_check != RivalCheck::None,
             leaves_hints: terms.leaves_hints,
             began,
             timeout,

@@ -45,6 +45,7 @@ pub(in crate::shard) struct FastPut {
     options: Options,
     overwrites: bool,
     is_delete: bool,
+    minds_rivals: bool,
     /// Whether fallbacks are asked if the write moves to the slow path.
     leaves_hints: bool,
     began: Duration,
@@ -75,6 +76,7 @@ struct Plan {
     dot: Dot,
     /// Whether the write also replaces the values that only other replicas have.
     overwrites: bool,
+    minds_rivals: bool,
 }
 
 /// The delete of a value that was found in a confirmed copy.
@@ -87,6 +89,8 @@ pub(in crate::shard) struct FastDelete<'a> {
     pub(in crate::shard) terms: BatchTerms,
     pub(in crate::shard) strict: bool,
     pub(in crate::shard) timeout_ms: u32,
+    /// Whether a replica does not count at which another delete has come first.
+    pub(in crate::shard) minds_rivals: bool,
 }
 
 /// Whether the fast path can delete a key that it has found. The renewals of a value end with it.
@@ -139,7 +143,15 @@ fn plan(
     // The new dot must extend the clock without a gap.
     let follows = clock.base(dot.actor) + 1 == dot.counter;
     let overwrites = put.context.is_none();
-    (fits && follows).then_some(Plan { others, options, needed, found, dot, overwrites })
+    (fits && follows).then_some(Plan {
+        others,
+        options,
+        needed,
+        found,
+        dot,
+        overwrites,
+        minds_rivals: false,
+    })
 }
 
 /// Encodes the frame for the other replicas, and stages the value in the local replica. Returns the
@@ -267,7 +279,7 @@ impl Puts {
         &mut self,
         core: &mut Core,
         reply_to: ReplyTo,
-        FastDelete { token, key, value, terms, strict, timeout_ms }: FastDelete<'_>,
+        FastDelete { token, key, value, terms, strict, timeout_ms, minds_rivals }: FastDelete<'_>,
     ) -> bool {
         let delete = PutRef {
             level: terms.write,
@@ -285,7 +297,7 @@ impl Puts {
         // The context is the local clock, as for an overwrite, but no replica is asked for more.
         let plan = plan(core, token, terms.options(), &delete, &mut seen)
             .filter(|plan| plan.found.value.is_some_and(|(dot, _)| dot == value))
-            .map(|plan| Plan { overwrites: false, ..plan });
+            .map(|plan| Plan { overwrites: false, minds_rivals, ..plan });
         if let Some(plan) = &plan {
             self.execute_fast(core, (reply_to, token), &delete, plan, &seen);
         }
@@ -355,6 +367,7 @@ impl Puts {
             options: plan.options,
             overwrites,
             is_delete: put.value.is_none(),
+            minds_rivals: plan.minds_rivals,
             began,
             timeout,
             others,

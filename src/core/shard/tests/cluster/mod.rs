@@ -97,6 +97,8 @@ pub(in crate::shard) struct Cluster {
     pub(in crate::shard) full: BTreeSet<u16>,
     /// Nodes that take their keys back with a handover when they start.
     pub(in crate::shard) returning: BTreeSet<u16>,
+    /// The pairs of a node and one that it knows to be reachable for others, even while it is down.
+    pub(in crate::shard) cut_off: BTreeSet<(u16, u16)>,
     /// The nodes that start on what may be an old copy of their data.
     pub(in crate::shard) rebooted: BTreeSet<u16>,
     /// The members that all views call slow.
@@ -166,6 +168,7 @@ impl Cluster {
             behind: BTreeMap::new(),
             full: BTreeSet::new(),
             returning: BTreeSet::new(),
+            cut_off: BTreeSet::new(),
             rebooted: BTreeSet::new(),
             slow: BTreeSet::new(),
             start_counts: BTreeMap::new(),
@@ -333,7 +336,11 @@ impl Cluster {
         let others = self.nodes().filter(|other| *other != node);
         let peer = |other: u16| {
             let down = self.down.contains(&(node, other));
-            let liveness = if down { Liveness::Down } else { Liveness::Up };
+            let liveness = match (down, self.cut_off.contains(&(node, other))) {
+                (false, _) => Liveness::Up,
+                (true, true) => Liveness::CutOff,
+                (true, false) => Liveness::Down,
+            };
             (MemberNumber(other), Peer { liveness, shards: self.shards(other) })
         };
         View {

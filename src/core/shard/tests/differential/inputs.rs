@@ -354,11 +354,15 @@ impl ClusterModel {
                     return Ok(());
                 }
                 let before = turn.model.slot(slot).log.len();
+                let rivals = match store.reason {
+                    StoreReason::Write => turn.model.slot(slot).rivals_of(&store.key, &change),
+                    _ => Dots::default(),
+                };
                 turn.model.slot(slot).apply(&at, &change);
                 self.counts.log_lines += (turn.model.slot(slot).log.len() - before) as u64;
                 let written = change.dots().first().copied().filter(|_| store.overwrites);
                 let beside = |dot| turn.model.slot(slot).uncovered_by(&at, dot);
-                let uncovered = written.map(beside).unwrap_or_default();
+                let uncovered = written.map_or(rivals, beside);
                 let copy = Some((slot, at, change));
                 turn.stored = Some(Owed { to: from, request, batch: turn.batch, copy, uncovered });
             }

@@ -273,6 +273,14 @@ impl Slot {
         uncovered
     }
 
+    /// The other actors' deletes of a key that a delete has not seen.
+    pub(super) fn rivals_of(&self, key: &Key, change: &Change) -> Dots {
+        let is_rival = |dot: &Dot| {
+            change.deleted.is_some_and(|(actor, _)| actor != dot.0) && !change.context.has(*dot)
+        };
+        Dots::of(self.log.iter().filter(|(_, of)| *of == key).map(|(dot, _)| *dot).filter(is_rival))
+    }
+
     /// The least and the most that the context of a write covers once it is applied. It may gain all
     /// that no sibling is or has seen, and must if there is none.
     pub(super) fn context_after(&self, at: &Place, write: Dot, sent: &Dots) -> [Dots; 2] {
