@@ -520,6 +520,8 @@ rules! {
     NoBlindRemoval,
     /// A reply that depends on the state needs a majority that has no concurrent change of that state.
     RivalsAreTold,
+    /// A quorum read is answered only when a majority has the state that it shows.
+    ReadsStay,
     /// A node whose connections are coming back waits for the replicas, and uses no fallbacks instead.
     AwaitReplicas,
     /// A node that may have been rolled back with its memory takes a new actor ID.

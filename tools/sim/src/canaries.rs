@@ -324,6 +324,7 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
         _ if ALL_FEATURES.contains(&rule) || rule == Rule::NamesEndTogether => Profile::All,
         _ if ROUTING.contains(&rule) => Profile::Routed,
         _ if CONFIRMATIONS.contains(&rule) => Profile::Batched,
+        _ if rule == Rule::ReadsStay => Profile::Splits,
         _ if WATCHES.contains(&rule) => Profile::Watches,
         _ if OUTAGES.contains(&rule) => Profile::Outages,
         _ if SLOW.contains(&rule) => Profile::Slow,

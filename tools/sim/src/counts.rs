@@ -182,6 +182,8 @@ counts! {
     exact_calls "routed calls in order",
     /// Pairs of acknowledged increments of one cell that were in flight together.
     concurrent_increments "concurrent increments",
+    /// Pairs of quorum reads of one key, of which one had ended before the other began.
+    read_pairs "ordered pairs of reads",
     /// Requests that were served as batched commands.
     batched "batched commands",
     /// Those of them that read or write at the level one.

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a command is served only if a request would have needed nothing but the local copy and
 //! one write. So it is declined if its key has siblings, has something expired, waits for the disk or
-//! for another command, or needs read repair.
+//! for another command, needs read repair, or would show a write that only this replica may have.
 
 use ringdove_protocol::causality::{Dot, DotSet};
 use ringdove_protocol::key::{Key, is_serial};
@@ -22,6 +22,7 @@ use crate::shard::commands::write_rules::{
 use crate::shard::execution::{Draft, Execution, Progress};
 use crate::shard::forward::wait_rules::timeout_of_replica;
 use crate::shard::forward::{Preference, can_coordinate};
+use crate::shard::get::held::must_stay;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::verdict::Verdict;
 use crate::shard::put::{FastBatch, FastDelete};
@@ -138,6 +139,29 @@ impl<'a> Replica<'a> {
             && !self.shard.core.has_changed_after(slot, verdict.durable)
             && verdict.other_clocks(slot).next().is_none()
             || !holds(Rule::ConfirmNoOp)
+    }
+
+    /// Whether the verdict tells which of the local writes the asked replicas have, or the read may go
+    /// back. A replica that it does not list has the slot as it was here when the confirmation began.
+    #[inline]
+    fn knows_replicas(&self, verdict: &Verdict) -> bool {
+        let (core, slot) = (&self.shard.core, self.command.token.slot());
+        let (level, options) = (self.command.terms.read, self.command.terms.options());
+        let lists_all = || {
+            let needed = core.replicas.others(slot).and_then(|it| it.needed_for(level, options));
+            needed.is_some_and(|it| verdict.other_clocks(slot).count() + 1 >= it)
+        };
+        !core.has_changed_after(slot, verdict.durable)
+            || lists_all()
+            || !must_stay(core, slot, level, options)
+    }
+
+    /// Whether the asked replicas have all of the command's slot, or the read may go back.
+    fn replicas_have_slot(&self, verdict: &Verdict) -> bool {
+        let (core, slot) = (&self.shard.core, self.command.token.slot());
+        let terms = self.command.terms;
+        verdict.other_clocks(slot).all(|theirs| core.store.clock(slot).is_within(theirs))
+            || !must_stay(core, slot, terms.read, terms.options())
     }
 
     /// Looks up a key without subkeys. `None` if it has siblings, or if one of the replicas that were
@@ -349,7 +373,7 @@ impl ConfirmedReplica for Replica<'_> {
     }
 
     fn get(&mut self, key: &[u8]) -> Option<PlainKey<'_>> {
-        let verdict = self.confirmed().filter(|_| self.may_use(key))?;
+        let verdict = self.confirmed().filter(|it| self.may_use(key) && self.knows_replicas(it))?;
         // The look-up comes first, because it loads the key.
         let plain = self.find_plain(key, verdict)?;
         if self.shard.core.store.is_typed(self.command.token, key) {
@@ -381,6 +405,9 @@ impl ConfirmedReplica for Replica<'_> {
         }
         let is_typed = store.is_typed(token, bytes);
         match Action::of(commands) {
+            // A request waits until a majority has what it shows.
+            Action::Read if !self.knows_replicas(verdict) => return None,
+            Action::Read if is_typed && !self.replicas_have_slot(verdict) => return None,
             Action::ReadAndExpire if is_typed => return None,
             Action::ReadAndExpire => self.check_reply_size(bytes, verdict)?,
             // These do not replace the value, so siblings and read repair are left to a request.

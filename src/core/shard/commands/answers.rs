@@ -10,8 +10,11 @@ use ringdove_protocol::wire::{
 };
 
 use super::group::{Group, Job};
+use super::survey::TIMER_GRACE;
 use super::{Coordinator, plain_in_serial};
 use crate::shard::get::Purpose;
+use crate::shard::get::held::must_stay;
+use crate::shard::in_flight::shown::{Replies, Shown};
 use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest, timeout_ms};
 use crate::shard::put::unmet_with_read;
 use crate::shard::quorum::zones;
@@ -160,6 +163,12 @@ impl Coordinator<'_> {
     pub(super) fn answer_finished(&mut self, group: &mut Group, batch: Option<&PutReply>) {
         let (writes, options) = (group.terms.write.is_some(), group.terms.options);
         let is_unknown = batch.is_some_and(|reply| reply.outcome == Outcome::Unknown);
+        // A batch has brought the local copy to a majority, and so has the round of a serial read.
+        let may_go_back = !writes
+            && batch.is_none()
+            && group.turn.is_none()
+            && must_stay(self.core, group.slot(), group.terms.read, options);
+        let mut to_hold = Vec::new();
         for mut job in std::mem::take(&mut group.finished) {
             match batch.filter(|_| is_unknown) {
                 // Even a request that changed nothing may owe its result to one that did.
@@ -177,14 +186,43 @@ impl Coordinator<'_> {
                     job.is_short |=
                         is_unknown || answered < needed || batch.is_some_and(PutReply::is_short);
                     job.is_short &= options.available;
-                    self.answer(group, job, batch);
+                    let (reply_to, token) = (job.request.reply_to, job.token(group.token));
+                    let is_shown = matches!(
+                        reply_to,
+                        ReplyTo::Client(_) | ReplyTo::Member(..) | ReplyTo::Watch(_)
+                    );
+                    match self.answer(group, job, batch) {
+                        Some(reply) if may_go_back && is_shown => to_hold.push((reply_to, reply)),
+                        Some(reply) => self.respond(reply_to, token, reply),
+                        None => {}
+                    }
                 }
             }
         }
+        if !to_hold.is_empty() {
+            self.send_when_on_majority(group, to_hold);
+        }
     }
 
-    fn answer(&mut self, group: &Group, job: Job, batch: Option<&PutReply>) {
-        let token = job.token(group.token);
+    /// Sends the replies to reads of the local copy as it is now, once a majority has that.
+    fn send_when_on_majority(&mut self, group: &Group, to_send: Vec<(ReplyTo, Response)>) {
+        let clock = self.core.store.clock(group.slot());
+        let holders = group.survey.clocks.iter().filter(|(_, theirs)| clock.is_within(theirs));
+        let replies = Replies {
+            token: group.token,
+            key: group.key.clone(),
+            holders: holders.map(|(member, _)| *member).collect(),
+            shown: Shown::by_clock(clock.clone()),
+            to_send,
+            is_synced: false,
+            // A read in several steps goes on past its deadline.
+            deadline: group.deadline.max(self.core.now.elapsed + TIMER_GRACE),
+        };
+        self.gets.held.send(self.core, replies);
+    }
+
+    /// The response to a request that has run, unless it goes on as a plain read.
+    fn answer(&mut self, group: &Group, job: Job, batch: Option<&PutReply>) -> Option<Response> {
         let Job { request, results, last_dot, context, is_short, notifications, .. } = job;
         // They do not wait for the reply: a sweep has none, and a plain read may go on elsewhere.
         self.core.hold_notifications(request.reply_to, notifications);
@@ -260,7 +298,8 @@ impl Coordinator<'_> {
                 match (counter, about.map(|about| about.data_type)) {
                     (Some(reply), _) => Response::GetReply(reply),
                     (None, None | Some(DataType::String)) => {
-                        return self.read_plain(request.reply_to, group, *plain);
+                        self.read_plain(request.reply_to, group, *plain);
+                        return None;
                     }
                     (None, Some(data_type)) => {
                         Response::Failure(literal::WrongType { data_type }.build())
@@ -268,7 +307,7 @@ impl Coordinator<'_> {
                 }
             }
         };
-        self.respond(request.reply_to, token, response);
+        Some(response)
     }
 
     /// Repeats a plain read of a key that has turned out to have neither members nor increments.

@@ -293,11 +293,16 @@ impl Shard {
     fn small_request_memory(&self) -> u64 {
         let Shard { puts, gets, commands, .. } = self;
         let fast = puts.fast.len() + gets.fast.len();
-        let requests = fast + puts.waiting.len() + gets.waiting.len() + commands.groups.len();
+        let requests = fast
+            + puts.waiting.len()
+            + gets.waiting.len()
+            + gets.held.waiting.len()
+            + commands.groups.len();
         let bytes = puts.fast.bytes()
             + gets.fast.bytes()
             + puts.waiting.small_bytes()
             + gets.waiting.small_bytes()
+            + gets.held.waiting.small_bytes()
             + commands.groups.small_bytes();
         COPIES * bytes + REQUEST_OVERHEAD * requests as u64
     }

@@ -32,6 +32,8 @@ impl Shard {
                     continuations.into_iter().for_each(|then| self.after_fsync(then, durable));
                 }
                 Ready::Corrupt(slot, key) => self.scrub.verify_key(&mut self.core, slot, &key),
+                Ready::Hold(replies) => self.gets.held.send(&mut self.core, *replies),
+                Ready::Pull(slot, from) => self.anti_entropy.pull_now(&mut self.core, slot, from),
                 Ready::NoReplica(reply_to, request, failure) => {
                     self.on_no_replica(reply_to, request, failure);
                 }

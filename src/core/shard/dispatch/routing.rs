@@ -36,6 +36,7 @@ macro_rules! each_list {
         [
             $shard.puts.waiting.$method($($argument),*),
             $shard.gets.waiting.$method($($argument),*),
+            $shard.gets.held.waiting.$method($($argument),*),
             $shard.puts.retry_lookups.$method($($argument),*),
             $shard.forwards.waiting.$method($($argument),*),
             $shard.confirmations.waiting.$method($($argument),*),
@@ -491,6 +492,8 @@ impl Shard {
             self.puts.on_timer(core, id, put);
         } else if let Some(get) = self.gets.waiting.take(id) {
             self.gets.on_timer(core, id, get);
+        } else if let Some(held) = self.gets.held.waiting.take(id) {
+            self.gets.held.on_timer(core, id, held);
         } else if let Some(lookup) = self.puts.retry_lookups.take(id) {
             self.puts.finish_lookup(core, hints, id, lookup);
         } else if let Some(forward) = self.forwards.waiting.take(id) {
@@ -540,6 +543,8 @@ impl Shard {
         let core = &mut self.core;
         if let Some(get) = self.gets.waiting.take(id) {
             self.gets.on_fetched(core, id, get, from, fetched);
+        } else if let Some(held) = self.gets.held.waiting.take(id) {
+            self.gets.held.on_fetched(core, id, held, from, fetched);
         } else if let Some(lookup) = self.puts.retry_lookups.take(id) {
             self.puts.on_lookup_fetched(core, &mut self.hints, id, lookup, from, fetched);
         } else if let Some(repair) = self.scrub.repairs.take(id) {

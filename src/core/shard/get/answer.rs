@@ -3,15 +3,17 @@
 //! Invariant: the reply's context covers exactly the values shown, the values that the read deleted
 //! as expired, and what all of these had replaced.
 
-use ringdove_protocol::causality::{Dot, Seen, Value, as_shown};
+use ringdove_protocol::causality::{Dot, DotSet, Seen, Value, as_shown};
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{FailureReason, GetReply, Response, Source};
 
+use super::held::must_stay;
 use super::{GetRequest, Purpose};
 use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::in_flight::continuations::{PendingRenewal, Ready};
 use crate::shard::in_flight::fault::scheduling_fault;
+use crate::shard::in_flight::shown::{Replies, Shown};
 use crate::shard::local_replica::written::{without_hidden, written_with};
 use crate::storage::ValuePointer;
 
@@ -138,7 +140,21 @@ pub(super) fn reply_get(
     };
     let reply = Response::GetReply(reply);
     // The other replicas have waited for their fsync. The local one must do the same.
-    if get.wants_synced() {
+    let is_synced = get.wants_synced();
+    if source == Source::Owners && must_stay(core, get.slot(), get.level, get.options) {
+        let mut shown = Shown { plain: joined.clone(), clock: DotSet::EMPTY };
+        // A replica that never had the value does not show that it lacks the delete.
+        if joined.values.is_empty() {
+            get.clocks.values().for_each(|clock| shown.clock.union(clock));
+        }
+        let has_it =
+            |it: &MemberNumber| get.counts(*it) && shown.is_on(&get.answers[it], &get.clocks[it]);
+        let holders = get.answers.keys().copied().filter(has_it).collect();
+        let (token, key, deadline) = (get.token, get.key.clone(), get.deadline);
+        let to_send = vec![(reply_to, reply)];
+        let replies = Replies { token, key, shown, to_send, is_synced, deadline, holders };
+        get.unsent = replies.send_if_on_majority(core);
+    } else if is_synced {
         core.answer_when_synced(DeferredAnswer::Response(reply_to, get.token, reply));
     } else {
         core.reply(reply_to, get.token, reply);

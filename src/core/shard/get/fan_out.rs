@@ -65,6 +65,7 @@ pub(super) fn read_local(core: &Core, get: &mut GetRequest) {
     get.local = core.local_entry(slot, &get.key);
     let seen = Seen::of(&get.local.clone().map(|_, _| ()), core.store.clock(slot));
     get.answers.insert(me, seen);
+    get.clocks.insert(me, core.store.clock(slot).clone());
     get.was_comparing = core.is_comparing(slot);
     // The local replica is subject to the same rules as any other: it may not count yet.
     let scope = get.options.scope();

@@ -70,6 +70,8 @@ struct LocalRead {
     /// Whether the other replica answers only when the slot is durable.
     synced: bool,
     agreement: Agreement,
+    /// For a survey, the other replica if it has the local clock.
+    equal: Option<MemberNumber>,
 }
 
 impl FastGet {
@@ -148,6 +150,7 @@ impl Gets {
             renewal,
             synced,
             agreement: Agreement { replicas: 1, durable: core.durable_batch() },
+            equal: None,
         };
         if needed == 2 {
             self.fetch_fast(core, read, get, others, bytes);
@@ -227,13 +230,21 @@ impl Gets {
         }
         let needs_more = match get.read.reply_to {
             ReplyTo::Group(_) => !fetched.clock.is_below(core.store.clock(get.read.token.slot())),
-            _ => fetched.has_subkeys,
+            // One of the two may lack the delete, and a value that a third replica still shows.
+            _ => {
+                fetched.has_subkeys
+                    || fetched.value.is_none()
+                        && fetched.clock.as_bytes() != get.key_and_clock().1.as_bytes()
+            }
         };
         if needs_more {
             return false;
         }
-        if get.read.synced && has_all_of(core.store.clock(get.read.token.slot()), fetched) {
-            get.read.agreement.replicas += 1;
+        if matches!(get.read.reply_to, ReplyTo::Group(_))
+            && fetched.clock.is_all_of(core.store.clock(get.read.token.slot()))
+        {
+            get.read.agreement.replicas += u8::from(get.read.synced);
+            get.read.equal = Some(from);
         }
         let (key, clock) = get.key_and_clock();
         // Both replicas show the same value, so joining their answers only unites the clocks.
@@ -271,6 +282,7 @@ impl Gets {
             renewal,
             synced,
             agreement,
+            equal: _,
         } = get.read;
         let (key, clock) = get.bytes.split_at(get.key_len as usize);
         let key = Key::from_bytes(key.to_vec().into()).expect("it was checked when it came");
@@ -308,6 +320,7 @@ impl Gets {
             hedge_delay_max,
             hedge_delay: get.hedge_delay,
             answers: BTreeMap::from([(me, Seen::of(&local.clone().map(|_, _| ()), &clock))]),
+            clocks: BTreeMap::from([(me, clock)]),
             local,
             unreadable: BTreeSet::new(),
             pending: asked.iter().copied().collect(),
@@ -315,6 +328,7 @@ impl Gets {
             recovering: BTreeSet::new(),
             was_comparing: false,
             values: Values::new(),
+            unsent: None,
             loading: false,
             expiry: ExpiryState::default(),
             met_subkeys: false,
@@ -326,13 +340,6 @@ impl Gets {
     }
 }
 
-/// Whether the other replica has every dot of the local clock.
-#[inline(never)]
-fn has_all_of(local: &DotSet, fetched: &FetchedRef<'_>) -> bool {
-    let theirs = DotSet::decode(&mut Reader::new(fetched.clock.as_bytes()));
-    theirs.is_ok_and(|theirs| theirs == *local)
-}
-
 /// Lets a group of typed requests go on, whose survey has found no replica ahead.
 #[inline(never)]
 fn end_survey(core: &mut Core, group: u64, read: &LocalRead) {
@@ -340,6 +347,9 @@ fn end_survey(core: &mut Core, group: u64, read: &LocalRead) {
     let survey = Survey {
         began_ms: read.began_ms,
         ahead: Vec::new(),
+        clocks: Vec::from_iter(
+            read.equal.map(|it| (it, core.store.clock(read.token.slot()).clone())),
+        ),
         answered: read.answered,
         needed: read.answered,
         is_majority: usize::from(read.answered) >= Level::Quorum.needed(others.copies()),

@@ -13,6 +13,7 @@
 //!
 //! - The reply shows one value for each operation ID. Its context covers exactly the values shown
 //!   and what they had replaced.
+//! - The reply to a quorum read leaves only when a majority has the state that it shows (`held`).
 //! - Every answer that arrives is used for read repair, even after the reply.
 //! - A read with a floor is answered only when the answering replicas together have seen all of it.
 //!   At level all, each replica must have all of it on disk.
@@ -28,6 +29,7 @@ mod fast_path;
 mod fetch;
 pub(super) mod fetch_backlog;
 mod from_hints;
+pub(super) mod held;
 mod reconfiguration;
 mod short;
 mod typed;
@@ -46,8 +48,9 @@ use ringdove_protocol::wire::{
 use super::core::Core;
 use super::fast_path_switch::is_enabled;
 use super::flow_control::latency::Timed;
-use super::in_flight::continuations::{AfterRead, RenewRequest};
+use super::in_flight::continuations::{AfterRead, Ready, RenewRequest};
 use super::in_flight::loads::Values;
+use super::in_flight::shown::Replies;
 use super::in_flight::waiting::Waiting;
 use super::in_flight::window::Window;
 use super::put::unmet_with_read;
@@ -140,12 +143,16 @@ pub(super) struct GetRequest {
     untried: VecDeque<MemberNumber>,
     /// The answer of each replica, including this one.
     answers: BTreeMap<MemberNumber, Seen<()>>,
+    /// The clock of each of these answers.
+    clocks: BTreeMap<MemberNumber, DotSet>,
     /// The replicas that answered but do not count, because they are catching up or settling.
     recovering: BTreeSet<MemberNumber>,
     /// Whether this replica was comparing the slot after a reboot when it was last read.
     was_comparing: bool,
     /// The values whose bytes are available, from the local disk or from other replicas.
     values: Values,
+    /// The reply, from when it is made until it is held.
+    unsent: Option<Box<Replies>>,
     /// Whether local values are being read from the disk.
     loading: bool,
     expiry: ExpiryState,
@@ -166,6 +173,8 @@ pub(super) struct Gets {
     pub(super) waiting: Waiting<GetRequest>,
     /// The reads in flight on the fast path.
     pub(super) fast: Window<fast_path::FastGet>,
+    /// The replies that wait until a majority has what they show.
+    pub(super) held: held::HeldReplies,
     /// Buffers of finished fast-path reads, for reuse.
     buffers: Vec<Vec<u8>>,
 }
@@ -173,10 +182,12 @@ pub(super) struct Gets {
 impl GetRequest {
     /// How many of the answers count toward the level.
     fn counted(&self) -> usize {
-        let counts = |replica: &&MemberNumber| {
-            self.replica_set.contains(replica) && !self.recovering.contains(replica)
-        };
-        self.answers.keys().filter(counts).count()
+        self.answers.keys().filter(|replica| self.counts(**replica)).count()
+    }
+
+    /// Whether the answer of a replica counts toward the level.
+    fn counts(&self, replica: MemberNumber) -> bool {
+        self.replica_set.contains(&replica) && !self.recovering.contains(&replica)
     }
 
     /// The slot of the read's key.
@@ -190,6 +201,7 @@ impl GetRequest {
         self.pending.clear();
         self.to_retry.clear();
         self.answers.clear();
+        self.clocks.clear();
         self.agreeing.clear();
         self.recovering.clear();
         self.loading = false;
@@ -341,9 +353,11 @@ impl Gets {
             pending: BTreeSet::new(),
             untried: untried.into(),
             answers: BTreeMap::new(),
+            clocks: BTreeMap::new(),
             recovering: BTreeSet::new(),
             was_comparing: false,
             values: Values::new(),
+            unsent: None,
             loading: false,
             expiry: ExpiryState::default(),
             met_subkeys: false,
@@ -410,6 +424,7 @@ impl Gets {
         seen.renewals.join(&get.local.renewals().only(|dot| clock.contains(dot)));
         // An answer that does not count is still joined, because its values are real.
         get.answers.insert(from, seen);
+        get.clocks.insert(from, clock);
         get.set_recovering(from, recovering);
         if recovering && awaits_settling_replica(core, &get) {
             self.schedule_retry(core, id, &mut get, from);
@@ -611,6 +626,7 @@ impl Gets {
         if !get.pending.is_empty() || get.reply_to.is_some() && !get.to_retry.is_empty() {
             if get.reply_to.is_none() {
                 self.drop_large_values(core, id, &mut get);
+                core.ready.extend(get.unsent.take().map(Ready::Hold));
             }
             return self.waiting.restore(id, get);
         }
@@ -631,6 +647,8 @@ impl Gets {
         self.waiting.remove(id);
         // Even a failed read repairs the replicas that did answer.
         repair(core, get.token, get.key, get.answers, get.local, get.values);
+        // The repairs go first, so that the polls of the held reply find them.
+        core.ready.extend(get.unsent.map(Ready::Hold));
     }
 
     /// Frees the large values of an answered read, which a paused replica would keep in memory until

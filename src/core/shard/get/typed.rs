@@ -98,9 +98,11 @@ impl GetRequest {
         let agrees = |it: &&MemberNumber| core.is_me(**it) || self.agreeing.contains(it);
         let replicas = self.replica_set.iter().filter(counts).filter(agrees).count() as u8;
         let (answered, needed) = self.reported_answers();
+        let others = self.clocks.iter().filter(|(it, _)| self.counts(**it) && !core.is_me(**it));
         Survey {
             began_ms: self.began_ms,
             ahead,
+            clocks: others.map(|(member, clock)| (*member, clock.clone())).collect(),
             answered,
             needed,
             is_majority: self.has_majority(core),

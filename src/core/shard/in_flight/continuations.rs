@@ -17,6 +17,7 @@ use ringdove_protocol::wire::{
 
 use super::loads::{Load, Values};
 use super::reply_to::{Head, ReplyTo};
+use super::shown::Replies;
 use super::typed::{Survey, TypedRequest};
 use super::verdict::Verdict;
 use crate::shard::flow_control::shared_limit::Claim;
@@ -141,6 +142,10 @@ pub(in crate::shard) enum Ready {
     AllDurable(Vec<AfterFsync>, bool),
     /// A value of this key could not be read.
     Corrupt(Slot, Key),
+    /// These replies must wait until a majority has what they show.
+    Hold(Box<Replies>),
+    /// A held reply needs the writes that this member has in a slot.
+    Pull(Slot, MemberNumber),
     /// No replica took this forwarded request. The failure is that of the last one that refused it.
     NoReplica(ReplyTo, Request, Option<FailureReason>),
     /// A routed request has waited, and is now coordinated here.

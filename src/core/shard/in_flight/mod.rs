@@ -6,6 +6,7 @@
 //! - `continuations` describes what happens after a disk read or an fsync.
 //! - `reply_to` says where the reply to a request goes.
 //! - `client_routes` says which replica has the operations of a connection for a key.
+//! - `shown` has the replies to reads that wait for a majority.
 //! - `verdict` is the outcome of a confirmation.
 
 pub(super) mod client_routes;
@@ -15,6 +16,7 @@ pub(super) mod gate;
 pub(super) mod loads;
 pub(super) mod reply_to;
 pub(super) mod send_buffer;
+pub(super) mod shown;
 pub(super) mod typed;
 pub(super) mod verdict;
 pub(super) mod waiting;

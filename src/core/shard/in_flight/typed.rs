@@ -59,6 +59,8 @@ pub(in crate::shard) struct Survey {
     pub(in crate::shard) began_ms: u64,
     /// The clocks of the replicas that had writes which the local copy lacked.
     pub(in crate::shard) ahead: Vec<(MemberNumber, DotSet)>,
+    /// The clocks of the other replicas that count, as far as they are known.
+    pub(in crate::shard) clocks: Vec<(MemberNumber, DotSet)>,
     /// How many replicas answered.
     pub(in crate::shard) answered: u8,
     /// How many answers the level needs.

@@ -8,7 +8,8 @@
 //!
 //! A read must know of a call if their quorums overlap and no disk has lost data. After the cluster
 //! has converged it must know of every acknowledged call of which a copy was left. If its quorum
-//! overlaps that of a write, it must also know of the additions that this write had read.
+//! overlaps that of a write, it must also know of the additions that this write had read. The same
+//! holds for an earlier quorum read, unless a process has crashed.
 //!
 //! A final read that shows one write of a transaction must know of the others. So must a serial
 //! read, if the transaction is serial.
@@ -34,6 +35,8 @@ pub(crate) struct Circumstances<'a> {
     pub(crate) mix: &'a CommandMix,
     /// Whether no disk has lost fsynced data.
     pub(crate) disks_kept: bool,
+    /// Whether a process has ended without storing all that it had applied.
+    pub(crate) has_crashed: bool,
     /// Whether actor IDs are retired, so that subtotals are inherited.
     pub(crate) inherits: bool,
 }
@@ -100,7 +103,9 @@ impl<'a> OfKey<'a> {
         if !read.shows(added) {
             // A plain read shows only the string, and only the newest of its concurrent values.
             let is_visible = !read.is_plain || is_increment(added) && self.is_string(cell);
-            let passes_on = |it: &&Call| it.wrote && self.follows(read, it) && it.shows(added);
+            let passes_on = |it: &&Call| {
+                (it.wrote || self.stays(it)) && self.follows(read, it) && it.shows(added)
+            };
             let is_owed = is_visible
                 && !added.is_refused()
                 && (self.knows(read, added) || self.calls.iter().any(passes_on));
@@ -163,6 +168,11 @@ impl<'a> OfKey<'a> {
             && self.run.disks_kept
             && read.parts != part.parts
             && others.any(|it| read.shows(it))
+    }
+
+    /// Whether a call has only read, and has been answered with a state that a majority has.
+    fn stays(&self, call: &Call) -> bool {
+        call.deed == Deed::Read && !call.options.available && !self.run.has_crashed
     }
 
     fn follows(&self, later: &Call, earlier: &Call) -> bool {

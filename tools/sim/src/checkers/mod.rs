@@ -9,6 +9,7 @@
 //! - [`convergence`]: replicas end equal, other nodes keep nothing, and all reads agree.
 //! - [`antichain`]: siblings are concurrent.
 //! - [`regular`]: a read whose quorum overlaps a write's shows that write, or what replaced it.
+//! - [`monotonic`]: a quorum read never returns an older state than an earlier one.
 //! - [`session`]: a read with a floor shows what the floor covers, or what replaced it.
 //! - [`expired`]: a value with a TTL is gone in the end, and no read shows it once the
 //!   coordinator's clock has passed its deadline.
@@ -43,6 +44,7 @@ pub(crate) mod kept_ttl;
 pub(crate) mod leases;
 pub(crate) mod listings;
 mod lost;
+mod monotonic;
 mod overwrites;
 mod phantom;
 mod regular;
@@ -146,6 +148,8 @@ pub(crate) struct Evidence<'a> {
     pub(crate) renewals: &'a Observed,
     /// Whether no disk lost fsynced data.
     pub(crate) disks_kept: bool,
+    /// Whether a process has ended without storing all that it had applied.
+    pub(crate) has_crashed: bool,
     /// How many replicas a slot has, if that never changes.
     pub(crate) replica_set: Option<usize>,
     /// Whether the history's handovers name every loss that ends a promise.
@@ -162,6 +166,7 @@ pub(crate) fn check_all(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Vio
     found.extend(convergence::check(evidence));
     found.extend(antichain::check(evidence));
     found.extend(regular::check(evidence, counts));
+    found.extend(monotonic::check(evidence, counts));
     found.extend(session::check(evidence, counts));
     found.extend(residue::check(evidence, counts));
     found.extend(expired::check(evidence, counts));

@@ -12,8 +12,8 @@
 //! also excused if a disk rollback destroyed its last copy.
 //!
 //! Reads across an undetected rollback are not checked. Such a disk may count for both quorums, and
-//! while replica sets change it may accept requests that it had fenced. Linearizability is not
-//! checked either: of two reads that overlap a write, the first may see it and the second not.
+//! while replica sets change it may accept requests that it had fenced. Not here: the order of two
+//! reads (`monotonic`).
 
 use ringdove_protocol::wire::Source;
 

@@ -124,6 +124,7 @@ counts!(
     forwarded,
     reads,
     siblings_read,
+    held_reads,
     omitted,
     from_hints,
     failed_reads,

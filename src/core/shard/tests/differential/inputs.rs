@@ -12,7 +12,7 @@ use ringdove_protocol::wire::{
     self, Basis, FailureCode, Frame, Level, Payload, PeerMessage, Request, StoreReason,
 };
 
-use super::cluster_model::{Checked, ClusterModel, Turn};
+use super::cluster_model::{Checked, ClusterModel, Turn, check};
 use super::reference::{Change, Dots, Values, Written, answer_of, place};
 use super::shard_model::{
     self, Forward, Found, Get, Hint, Operation, Owed, Put, ReplyTo, Seek, ShardModel, change, dot,
@@ -450,7 +450,11 @@ impl ClusterModel {
             Payload::Copy(ref message) => return self.on_copy_message(turn, from, &frame, message),
             Payload::Batched(message) => self.on_batched_message(turn, from, request, message),
             Payload::Time(_) => unreachable!("the model keeps no history"),
-            Payload::WriteBatch(_) => unreachable!("the model's commands only read"),
+            Payload::WriteBatch(batch) => {
+                check(batch.is_empty(), || format!("the commands only read, not {batch:?}"))?;
+                let (batch, uncovered) = (turn.model.synced, Dots::default());
+                turn.stored = Some(Owed { to: from, request, batch, copy: None, uncovered });
+            }
             Payload::Peer(PeerMessage::Count(_)) | Payload::Peer(PeerMessage::Counted(_)) => {}
             Payload::Peer(PeerMessage::List(_)) | Payload::Peer(PeerMessage::Listed(_)) => {}
             Payload::Peer(PeerMessage::ClosingWanted(wanted)) => {

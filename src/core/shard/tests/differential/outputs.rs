@@ -30,6 +30,8 @@ impl ClusterModel {
         match message {
             _ if is_probe(message) => {}
             Payload::Copy(message) => return self.follow_copy_message(turn, to, id, message),
+            // Without zones, only the poll of a held reply asks for a digest.
+            Payload::Peer(PeerMessage::Fetch(fetch)) if fetch.digest => {}
             Payload::Peer(PeerMessage::Fetch(fetch)) => {
                 let mine = |seek: &&mut Seek| {
                     seek.id == Some(id) || seek.id.is_none() && seek.put.key == fetch.key
@@ -286,6 +288,9 @@ impl ClusterModel {
             let write = turn.model.routed.remove(at);
             return self.routed_answered(turn, &write, message);
         }
+        if let Some(checked) = self.held_answered(turn, reply_to, message) {
+            return checked;
+        }
         match message {
             Response::Failure(failure) => {
                 let refusal = turn.refusals.iter().position(|(refused, _)| *refused == reply_to);
@@ -331,6 +336,40 @@ impl ClusterModel {
             }
             other => Err(format!("{} is no answer", other.kind())),
         }
+    }
+
+    /// Checks the answer to a read whose reply was held, if it is one.
+    fn held_answered(
+        &mut self,
+        turn: &mut Turn<'_>,
+        reply_to: ReplyTo,
+        message: &Response,
+    ) -> Option<Checked> {
+        // A duplicated frame makes two reads of one sender, and the answer may be that of either.
+        let is_ambiguous = turn.refusals.iter().any(|(refused, _)| *refused == reply_to)
+            || turn.model.gets.iter().any(|get| get.reply_to == reply_to && !get.replied);
+        let mut verdict = None;
+        for at in 0..turn.model.held.len() {
+            let get = &turn.model.held[at];
+            let checked = match message {
+                _ if get.reply_to != reply_to => continue,
+                Response::GetReply(reply) => {
+                    let shown = get.joined();
+                    self.shown(&get.key, reply, &shown.dots, &get.values, &shown.context)
+                }
+                Response::Failure(it) if it.code() == FailureCode::LevelNotMet => {
+                    check(turn.now >= get.deadline, || format!("it gives up early: {get:?}"))
+                }
+                other => Err(format!("{other:?} is no answer to a held read")),
+            };
+            if checked.is_ok() {
+                turn.model.held.remove(at);
+                self.counts.held_reads += 1;
+                return Some(checked);
+            }
+            verdict = Some(checked);
+        }
+        verdict.filter(|_| !is_ambiguous)
     }
 
     pub(super) fn put_answered(
@@ -455,16 +494,20 @@ impl ClusterModel {
 
     /// Checks the read repairs of the reads that are answered and wait for no more replicas.
     pub(super) fn finish_reads(&mut self, turn: &mut Turn<'_>) -> Checked {
-        let (done, waiting): (Vec<Get>, Vec<Get>) = std::mem::take(&mut turn.model.gets)
-            .into_iter()
-            .partition(|get| get.replied && get.asked.is_empty());
-        for get in &waiting {
+        for get in &mut turn.model.gets {
             let joined = get.joined();
             let shown = joined.dots.iter().all(|dot| get.values.contains_key(dot));
             let counts = get.counted() >= get.needed && !get.unjudged;
-            let ready = !get.replied && counts && shown;
-            check(!ready, || format!("enough answered, and nobody is told: {get:?}"))?;
+            if !get.replied && counts && shown {
+                let may_be_held = 2 * get.needed > self.replica_set.len() && get.has_disagreed();
+                check(may_be_held, || format!("enough answered, and nobody is told: {get:?}"))?;
+                get.replied = true;
+                turn.model.held.push(get.clone());
+            }
         }
+        let (done, waiting): (Vec<Get>, Vec<Get>) = std::mem::take(&mut turn.model.gets)
+            .into_iter()
+            .partition(|get| get.replied && get.asked.is_empty());
         turn.model.gets = waiting;
         let judged = done.iter().all(|get| !get.unjudged);
         for get in done {

@@ -80,7 +80,7 @@ impl Put {
 }
 
 /// A read in flight.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Get {
     pub(super) reply_to: ReplyTo,
     pub(super) id: Option<u64>,
@@ -100,6 +100,13 @@ pub(super) struct Get {
 impl Get {
     pub(super) fn counted(&self) -> usize {
         self.answers.keys().filter(|replica| !self.catching.contains(replica)).count()
+    }
+
+    /// Whether the replicas show other values, or show none and may differ in a delete.
+    pub(super) fn has_disagreed(&self) -> bool {
+        let joined = self.joined();
+        let differs = |it: &ReplicaAnswer| it.dots != joined.dots;
+        joined.dots.is_empty() || self.answers.values().any(differs)
     }
 
     pub(super) fn joined(&self) -> ReplicaAnswer {
@@ -236,6 +243,8 @@ pub(super) struct ShardModel {
     pub(super) peer_clocks: BTreeMap<(u16, u16), Dots>,
     pub(super) puts: Vec<Put>,
     pub(super) gets: Vec<Get>,
+    /// The reads whose replies are fixed, and wait because their replicas have disagreed.
+    pub(super) held: Vec<Get>,
     pub(super) seeks: Vec<Seek>,
     /// Writes coordinated in this process, by operation.
     pub(super) operations: BTreeMap<u128, Operation>,

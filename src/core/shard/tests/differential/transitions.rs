@@ -177,6 +177,9 @@ impl TransitionModel {
     ) -> Checked {
         let node = self.nodes.get_mut(&at).expect("one of the cluster's");
         let since = node.ring.as_ref().map_or(0, |ring| ring.partitions[0].since.0);
+        if matches!(frame.message, Payload::WriteBatch(_)) {
+            node.taken.push((from, frame.request, BTreeSet::new(), StoreReason::Write));
+        }
         let Payload::Peer(PeerMessage::Store(store)) = &frame.message else { return Ok(()) };
         if store.reason == StoreReason::Write && frame.epoch.0 != since {
             self.counts.fenced += 1;
