@@ -522,6 +522,8 @@ rules! {
     RivalsAreTold,
     /// A quorum read is answered only when a majority has the state that it shows.
     ReadsStay,
+    /// A delete in several steps ends the whole collection in the first one.
+    EndFirst,
     /// A node whose connections are coming back waits for the replicas, and uses no fallbacks instead.
     AwaitReplicas,
     /// A node that may have been rolled back with its memory takes a new actor ID.

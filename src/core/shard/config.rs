@@ -158,6 +158,8 @@ pub struct ShardConfig {
     pub members_per_step: usize,
     /// The most members that a transaction may write or remove. It is one step, however long.
     pub members_per_transaction: usize,
+    /// The most members that any other write changes in one step, so that no reader sees a part of it.
+    pub members_per_write: usize,
 }
 
 impl Default for ShardConfig {
@@ -222,6 +224,7 @@ impl Default for ShardConfig {
             inspect_bytes_max: 64 << 20,
             members_per_step: 512,
             members_per_transaction: ringdove_protocol::wire::TRANSACTION_MEMBERS_MAX,
+            members_per_write: ringdove_protocol::wire::TRANSACTION_MEMBERS_MAX,
         }
     }
 }
@@ -252,6 +255,11 @@ impl ShardConfig {
     /// Returns how long a list or the feed waits for members. A `patience_ms` of 0 selects the default.
     pub(super) fn question_patience(&self, patience_ms: u32) -> Duration {
         if patience_ms == 0 { self.question_timeout } else { self.timeout(patience_ms) }
+    }
+
+    /// The most members that a write, which may be a transaction, changes in one step.
+    pub(super) fn members_at_once(&self, is_transaction: bool) -> usize {
+        if is_transaction { self.members_per_transaction } else { self.members_per_write }
     }
 
     /// How many members the commands of one batch may visit before no further command joins them.

@@ -57,6 +57,7 @@ const SCRIPTS_BESIDE_HISTORIES: &[(Rule, &str)] = &[
 
 /// Scripts for rules that random histories need too rarely.
 const SCRIPTS_ALONE: &[(Rule, &str)] = &[
+    (Rule::EndFirst, "no_read_sees_a_part_of_a_delete"),
     (Rule::Attempts, "two_attempts_are_two_dots_and_one_value"),
     (Rule::EqualIsTwo, "equal_values_are_two_writes"),
     (Rule::AnswerNonce, "a_page_for_an_earlier_process_is_dropped"),

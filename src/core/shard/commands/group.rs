@@ -24,6 +24,8 @@ pub(super) struct Job {
     pub(super) has_begun: bool,
     /// Whether the values that had expired are deleted.
     pub(super) has_deleted_expired: bool,
+    /// Whether an earlier batch has had a step of its commands.
+    pub(super) is_continued: bool,
     /// Whether an available read only hides the rest of them, because a delete was not confirmed.
     pub(super) hides_expired: bool,
     /// The last dot that the request has minted.
@@ -59,6 +61,7 @@ impl Job {
             progress,
             has_begun: false,
             has_deleted_expired: false,
+            is_continued: false,
             hides_expired: false,
             last_dot: None,
             context: DotSet::EMPTY,

@@ -41,7 +41,7 @@ pub(in crate::shard) fn is_protected(
         && holds(Rule::RivalsAreTold)
 }
 
-/// The rivals that would make these results wrong. A command without a result has more steps to take.
+/// The rivals that would make these results wrong. A command without a result is still to come.
 #[inline]
 pub(in crate::shard) fn check_for(commands: &[Command], results: &[CommandResult]) -> RivalCheck {
     let checks =
@@ -54,7 +54,7 @@ pub(in crate::shard) fn check_for(commands: &[Command], results: &[CommandResult
                 | Command::Delete
                 | Command::DeleteSeen { .. }
                 | Command::Set { get: true, .. },
-                Some(_),
+                _,
             ) => RivalCheck::All,
             _ => RivalCheck::None,
         });

@@ -194,10 +194,15 @@ impl Coordinator<'_> {
         if !write.is_some_and(|(write, _)| is_protected(self.core, key, (read, write), options)) {
             return RivalCheck::None;
         }
-        let jobs = group.finished.iter().chain(group.jobs.front().filter(|job| job.has_begun));
+        let jobs =
+            group.finished.iter().chain(group.jobs.front().filter(|job| job.has_deleted_expired));
         // The reply to an overwrite or a renewal tells nothing of the state before it.
         let jobs = jobs.filter(|job| matches!(job.request.form, ReplyForm::Results));
-        let checks = jobs.map(|job| check_for(&job.request.commands.commands, &job.results));
+        let checks = jobs.map(|job| {
+            // The first step of a removal decides its reply. Other replicas may help with the rest.
+            let most = if job.is_continued { RivalCheck::Additions } else { RivalCheck::All };
+            check_for(&job.request.commands.commands, &job.results).min(most)
+        });
         checks.max().unwrap_or_default()
     }
 
@@ -227,11 +232,7 @@ impl Coordinator<'_> {
         let stored = members_stored(self.core, group.token, &group.key);
         let removed =
             if commands.commands.iter().any(Command::clears_members) { stored } else { 0 };
-        let config = &self.core.config;
-        let most = match commands.is_transaction {
-            true => config.members_per_transaction,
-            false => config.members_per_step,
-        };
+        let most = self.core.config.members_at_once(commands.is_transaction);
         let bytes = log_bytes(&group.key, commands, (members_named(commands) + removed).min(most));
         let spares_reserve = adds
             || commands.is_read_and_write && !commands.commands.iter().all(Command::clears_members);
@@ -509,6 +510,7 @@ impl Coordinator<'_> {
             (Stage::Writing, Response::PutReply(reply)) => {
                 if let Some(job) = group.jobs.front_mut().filter(|job| job.has_begun) {
                     job.is_short |= reply.is_short();
+                    job.is_continued = job.has_deleted_expired;
                     let is_available_read =
                         group.terms.write.is_none() && group.terms.options.available;
                     if reply.outcome == Outcome::Unknown && is_available_read {

@@ -243,10 +243,7 @@ fn stored_bytes(core: &Core, token: Token, key: &Key, commands: Option<&Commands
 fn change_bytes(core: &Core, token: Token, key: &Key, commands: Option<&Commands>) -> u64 {
     let clears = commands.is_none_or(|it| it.commands.iter().any(Command::clears_members));
     let removed = if clears { members_stored(core, token, key) } else { 0 };
-    let most = match commands.is_some_and(|it| it.is_transaction) {
-        true => core.config.members_per_transaction,
-        false => core.config.members_per_step,
-    };
+    let most = core.config.members_at_once(commands.is_some_and(|it| it.is_transaction));
     let members = (commands.map_or(0, members_named) + removed).min(most);
     let least = if removed >= LARGE_REMOVAL_MEMBERS { LARGE_BYTES } else { 0 };
     (members as u64 * MEMBER_CHANGE_BYTES).max(least)

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ringdove_protocol::causality::{Delta, Dot, Entry, Meta, Value, later};
 use ringdove_protocol::key::Key;
+use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::types::{DataType, KeptTtl, Section, Subkey};
 use ringdove_protocol::wire::{CommandResult, Conditions, Description, Expiry, literal};
 
@@ -47,7 +48,8 @@ impl Execution<'_> {
         if self.key.is_serial() { self.now_ms } else { self.core.now.wall_ms }
     }
 
-    /// Removes the members, increments and TTL record that the key had when the command began.
+    /// Removes the members, increments and TTL record that the key had when the command began. If that
+    /// takes several steps, they count as expired from the first one on.
     fn delete_subkeys(&mut self, progress: &mut Progress) -> Result<(), Stop> {
         let Some(has_ttl_record) = self.collection().map(|it| it.has_ttl_record()) else {
             return Ok(());
@@ -72,7 +74,13 @@ impl Execution<'_> {
         // One cell more than there are steps, so that the loop pauses unless it is the end.
         for cell in Vec::from_iter(self.cells_from(&from).take(self.steps + 1)) {
             progress.cursor = Some(cell.first);
-            self.step(0)?;
+            if let Err(pause) = self.step(0) {
+                // Readers must not see what is left, so that ends in the same batch.
+                if progress.seen.is_none() && self.scratch().is_none() && holds(Rule::EndFirst) {
+                    self.write_end_record();
+                }
+                return Err(pause);
+            }
             let mut stored = self.stored_cell(cell.data_type, &cell.member);
             // A subtotal has only its latest total, so a number that is older than the command goes
             // whole, with the increments that it has got meanwhile.

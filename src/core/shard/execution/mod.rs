@@ -296,7 +296,9 @@ impl<'a> Execution<'a> {
     ) -> Result<(), Stop> {
         self.answer_bytes = results.iter().map(|it| self.size_in_answer(it)).sum();
         let has_begun = !results.is_empty() || progress.seen.is_some();
-        let is_atomic = self.request.is_transaction && !has_begun && self.prepare_transaction()?;
+        let is_atomic = !has_begun
+            && (self.request.is_transaction || self.is_large_write())
+            && self.prepare_transaction()?;
         for command in &self.request.commands[results.len()..] {
             if is_atomic {
                 self.give_steps_for(command);

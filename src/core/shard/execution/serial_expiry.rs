@@ -36,13 +36,18 @@ impl Execution<'_> {
     /// Ends the key's collection, and hides it from the rest of the command.
     pub(super) fn end_collection(&mut self) -> Result<(), Stop> {
         if self.ttl_records()?.longest() != Some(Some(ENDED_AT)) {
-            let key = Subkey::ttl_record().key(self.key);
-            let context = self.entry(&key).covered(self.clock());
-            let deadline = if holds(Rule::EndedForAll) { ENDED_AT } else { self.now_ms };
-            self.write(key, TtlRecords::default().next(0), Some(deadline), context);
+            self.write_end_record();
         }
         self.hidden = Hidden { rest: Some(Visible::default()), ..Hidden::default() };
         Ok(())
+    }
+
+    /// Writes a TTL record that ends the members and increments which this copy has, and no others.
+    pub(super) fn write_end_record(&mut self) {
+        let key = Subkey::ttl_record().key(self.key);
+        let context = self.entry(&key).covered(self.clock());
+        let deadline = if holds(Rule::EndedForAll) { ENDED_AT } else { self.now_ms };
+        self.write(key, TtlRecords::default().next(0), Some(deadline), context);
     }
 
     /// Ends a collection that has expired, and reports that unless it was ended before.

@@ -1,4 +1,5 @@
 //! Lets the commands of a transaction run without a pause, so that their writes are in one batch.
+//! A single large write runs in the same way, so that no reader sees a part of it.
 //!
 //! Nothing can be rolled back. So an upper bound of what the commands will write is worked out
 //! before the first one runs. If that exceeds a limit, a trial on a scratch copy decides.
@@ -23,6 +24,16 @@ struct Cost {
 }
 
 impl Execution<'_> {
+    /// Whether the commands have one write, which may need more than the steps that are left.
+    #[inline]
+    pub(super) fn is_large_write(&self) -> bool {
+        let mut writes = self.request.commands.iter().filter(|it| it.writes());
+        let Some(write) = writes.next().filter(|_| writes.next().is_none()) else { return false };
+        let may_remove_all = self.may_clear(write) || matches!(write, Command::RemoveRange { .. });
+        let stored = may_remove_all.then(|| self.collection()).flatten();
+        write.weight() + stored.map_or(0, |it| it.entries() as usize) >= self.steps
+    }
+
     /// Returns whether the commands can run at once. If they cannot, a single write runs in steps,
     /// as it does outside a transaction, and several are refused.
     pub(super) fn prepare_transaction(&mut self) -> Result<bool, Stop> {
@@ -46,7 +57,8 @@ impl Execution<'_> {
         let copies = 1 + u64::from(self.version_stamp.is_some());
         let mut bytes = copies * (bytes + entries * (names + SUBKEY_OVERHEAD + contexts));
         let bytes_max = self.core.config.frame_values_max;
-        if entries > self.core.config.members_per_transaction as u64 || bytes > bytes_max {
+        let most = self.core.config.members_at_once(self.request.is_transaction);
+        if entries > most as u64 || bytes > bytes_max {
             if writes == 1 {
                 return Ok(false);
             }

@@ -8,7 +8,7 @@
 //! ```text
 //! cluster [nodes=5] [replicas=1,2,3] [shards=1,…] [anti-entropy] [scrub]
 //!         [siblings=N] [page=BYTES] [frame=BYTES] [hints=BYTES] [log=N]
-//!         [zones=a,a,b,…] [step=N] [transaction=N]
+//!         [zones=a,a,b,…] [step=N [write=N]] [transaction=N]
 //!         [coordinator=any]        every bucket has this policy: the replica that is asked coordinates
 //!         [history=MS]             the bucket keeps history
 //! put n1 k v [level=L] [strict] [seen=NAME | overwrite] [op=N] [again] [ttl=MS] [as=NAME]
@@ -202,6 +202,7 @@ impl ScriptRunner {
         plan.config.hint_bytes_max = args.number("hints")?.unwrap_or(plan.config.hint_bytes_max);
         if let Some(members) = args.number("step")? {
             plan.config.members_per_step = members as usize;
+            plan.config.members_per_write = args.number("write")?.unwrap_or(members) as usize;
         }
         if let Some(members) = args.number("transaction")? {
             plan.config.members_per_transaction = members as usize;

@@ -150,6 +150,7 @@ impl Mix {
         let is_stepped = rng.chance(0.3) && !has_serial;
         if is_stepped {
             mix.config.members_per_step = rng.pick(&[2, 3, 5]);
+            mix.config.members_per_write = mix.config.members_per_step;
         }
         let types = [DataType::String, DataType::Hash];
         let types = [&types[..], &DataType::ALL[..]].concat();

@@ -54,6 +54,7 @@ impl Mix {
         mix.conditions.delay.1 = mix.conditions.delay.1.min(5_000);
         if commands.is_stepped {
             mix.config.members_per_step = rng.pick(&[2, 3, 5]);
+            mix.config.members_per_write = mix.config.members_per_step;
         } else {
             commands.serial.fill_with(|| rng.pick(&[0.0, 0.3, 0.6]));
             commands.transactions = rng.pick(&[0.0, 0.3]);
