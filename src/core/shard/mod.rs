@@ -25,6 +25,7 @@
 //! - `expiry` changes TTLs, and deletes expired values.
 //! - `commands` coordinates the commands on data types and the serial operations, and `execution`
 //!   says what each of them does.
+//! - `rivals` keeps two coordinators of a key from giving the same reply.
 //! - `transactions` commits the requests that span slots.
 //! - `repair`, `hints` (hinted handoff) and `anti_entropy` make replicas converge.
 //! - `rebalancing` takes and gives up slots.
@@ -71,6 +72,7 @@ mod rebalancing;
 mod repair;
 mod replica_sets;
 mod replies;
+mod rivals;
 mod transactions;
 mod watch;
 

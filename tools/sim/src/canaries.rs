@@ -138,13 +138,11 @@ pub(crate) const ALL_FEATURES: &[Rule] = &[
 ];
 
 /// The rules of the preferred coordinator.
-const ROUTING: &[Rule] = &[
-    Rule::OneCoordinator,
-    Rule::KeyQueue,
-    Rule::OverwriteOnce,
-    Rule::RouteInOrder,
-    Rule::RivalsAreTold,
-];
+const ROUTING: &[Rule] =
+    &[Rule::OneCoordinator, Rule::KeyQueue, Rule::OverwriteOnce, Rule::RouteInOrder];
+
+/// The rules that keep answers exact while a key has several coordinators, or its replicas differ.
+const RACES: &[Rule] = &[Rule::RivalsAreTold, Rule::ReadsStay];
 
 /// The rules of confirmations.
 const CONFIRMATIONS: &[Rule] =
@@ -324,7 +322,7 @@ pub(crate) fn violations(rule: Rule, seed: u64, broken: Option<Rule>) -> Vec<Vio
         _ if ALL_FEATURES.contains(&rule) || rule == Rule::NamesEndTogether => Profile::All,
         _ if ROUTING.contains(&rule) => Profile::Routed,
         _ if CONFIRMATIONS.contains(&rule) => Profile::Batched,
-        _ if rule == Rule::ReadsStay => Profile::Splits,
+        _ if RACES.contains(&rule) => Profile::Races,
         _ if WATCHES.contains(&rule) => Profile::Watches,
         _ if OUTAGES.contains(&rule) => Profile::Outages,
         _ if SLOW.contains(&rule) => Profile::Slow,

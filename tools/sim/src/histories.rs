@@ -198,6 +198,11 @@ fn a_slow_node_is_hidden_and_hands_its_keys_over_in_order() {
 }
 
 #[test]
+fn racing_increments_and_reads_get_exact_answers() {
+    exercising(0..300, Profile::Races, claims!(concurrent_increments, read_pairs, unknown_calls));
+}
+
+#[test]
 fn repeated_removals_and_nodes_that_were_away_keep_every_promise() {
     exercising(0..300, Profile::Outages, claims!(repeated_calls, snapshot_rollbacks, actors_kept));
 }

@@ -15,7 +15,6 @@ use ringdove_protocol::wire::{
 
 use crate::shard::Shard;
 use crate::shard::commands::no_op::found_part_done;
-use crate::shard::commands::rivals;
 use crate::shard::commands::write_rules::{
     BatchBasis, Room, log_bytes, members_named, members_stored,
 };
@@ -27,6 +26,7 @@ use crate::shard::in_flight::continuations::Ready;
 use crate::shard::in_flight::verdict::Verdict;
 use crate::shard::put::{FastBatch, FastDelete};
 use crate::shard::replies::ReplyTo;
+use crate::shard::rivals;
 use crate::storage::FoundKey;
 
 /// What a command has written.

@@ -11,7 +11,7 @@
 //! 3. The commands run on the local copy, which gives their results (`shard::execution`).
 //! 4. All that they have written is replicated as one batch (`write_rules`, `replica`). A write that has
 //!    found nothing to do may need a batch too (`no_op`). The replicas report what another coordinator
-//!    has done meanwhile (`rivals`).
+//!    has done meanwhile (`shard::rivals`).
 //!
 //! The requests for a key that arrive during a survey form a *group*, which shares the next survey
 //! and one batch. So a hot key costs two round trips and one fsync for many requests.
@@ -31,7 +31,6 @@ pub(super) mod no_op;
 mod paxos;
 mod plain_in_serial;
 mod replica;
-pub(super) mod rivals;
 mod run;
 mod shared_survey;
 mod survey;

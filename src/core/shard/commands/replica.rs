@@ -13,12 +13,13 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{MemberNumber, Scope, Token};
 use ringdove_protocol::wire::{BatchRef, Decline, PeerMessage, StoreReason, WriteBatch};
 
+use super::Coordinator;
 use super::catch_up::PULL_INTERVAL;
-use super::{Coordinator, rivals};
 use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::put::replica_write::report_on_overwrite;
 use crate::shard::replies::Head;
+use crate::shard::rivals;
 
 /// How long a replica waits for writes in flight before it pulls the slot. Its acknowledgement is
 /// often not needed, so it waits longer than a coordinator.

@@ -15,7 +15,6 @@ use ringdove_protocol::wire::{
 
 use super::Coordinator;
 use super::group::{Group, Job, Stage};
-use super::rivals::{check_for, is_protected};
 use super::write_rules::{BatchBasis, Room, log_bytes, members_named, members_stored};
 use crate::expiry::commands::{Request, Treatment};
 use crate::shard::execution::{Draft, Execution, Progress, Stop};
@@ -24,6 +23,7 @@ use crate::shard::in_flight::gate::Held;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, Terms, timeout_ms};
 use crate::shard::put::BatchPlan;
 use crate::shard::replies::ReplyTo;
+use crate::shard::rivals::{check_for, is_protected};
 
 /// The pause between two steps of a request that writes nothing, in which other keys are served.
 pub(super) const STEP_PAUSE: Duration = Duration::from_micros(100);

@@ -108,7 +108,7 @@ pub(super) struct PutRequest {
     /// Whether replicas report the values that this write does not cover. True for the first write
     /// of an overwrite.
     overwrites: bool,
-    /// Whether a replica does not count that reports rivals (`commands::rivals`).
+    /// Whether a replica does not count that reports rivals (`shard::rivals`).
     minds_rivals: bool,
     /// The uncovered values that the counted replicas have reported, including this one.
     uncovered: DotSet,

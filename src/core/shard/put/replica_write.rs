@@ -11,12 +11,12 @@ use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{Decline, PeerMessage, RivalCheck, Store, StoreReason, StoreRef};
 
 use super::{check_uncovered, is_simple_delete};
-use crate::shard::commands::rivals;
 use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::flow_control::copy_flow::CopiedBytes;
 use crate::shard::in_flight::continuations::{AfterFsync, Coordinator};
 use crate::shard::replies::Head;
+use crate::shard::rivals;
 use crate::storage::FoundKey;
 
 /// The bytes of a delta's key and values.

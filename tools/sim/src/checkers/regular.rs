@@ -109,7 +109,7 @@ mod tests {
         case.push(read(&[b]));
         assert_eq!(case.violations(&[b]), [""; 0]);
         case.push(read(&[a]));
-        assert_eq!(case.violations(&[b]), ["stale quorum read"]);
+        assert_eq!(case.violations(&[b]), ["stale quorum read", "goes back"]);
     }
 
     #[test]

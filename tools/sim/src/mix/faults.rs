@@ -173,6 +173,7 @@ pub(super) fn draw_faults(
             | Profile::Whole
             | Profile::Slow
             | Profile::Outages
+            | Profile::Races
             | Profile::Replacements
             | Profile::Transactions => older || some_more,
             Profile::Calm => false,

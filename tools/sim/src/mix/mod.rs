@@ -112,6 +112,8 @@ pub enum Profile {
     Slow,
     /// Removals that are repeated, and nodes that return from an outage or go back to a snapshot.
     Outages,
+    /// Many increments and reads of few keys, among splits and false suspicions.
+    Races,
     /// An operator who knows only the readiness probe wipes all nodes in turn.
     Replacements,
 }
@@ -225,6 +227,7 @@ impl Mix {
             Profile::Whole => return Mix::draw_whole(seed, nodes),
             Profile::Slow => return Mix::draw_slow(seed, nodes),
             Profile::Replacements => return Mix::draw_replacements(seed, nodes),
+            Profile::Races => return Mix::draw_races(seed, nodes),
             Profile::Outages => {
                 let plot = if seed % 3 == 2 { Plot::Snapshot } else { Plot::Removal };
                 return Mix::draw_with_commands(seed, nodes.or(Some(5)), Variant::Directed(plot));
@@ -411,6 +414,7 @@ fn draw_retirement(seed: u64, profile: Profile) -> Option<Duration> {
         | Profile::Whole
         | Profile::Slow
         | Profile::Outages
+        | Profile::Races
         | Profile::Replacements
         | Profile::Transactions => 0.3,
         Profile::Crashes | Profile::Ring | Profile::Led | Profile::Zones => 0.3,
@@ -442,6 +446,7 @@ fn draw_moves(seed: u64, profile: Profile, nodes: usize) -> Option<Duration> {
         | Profile::Whole
         | Profile::Slow
         | Profile::Outages
+        | Profile::Races
         | Profile::Replacements
         | Profile::Transactions => false,
         Profile::Crashes | Profile::Restores | Profile::Closings | Profile::Renewals => false,
@@ -508,6 +513,7 @@ impl Conditions {
             | Profile::Whole
             | Profile::Slow
             | Profile::Outages
+            | Profile::Races
             | Profile::Replacements
             | Profile::Transactions => rng.chance(0.6),
             Profile::Splits | Profile::Renewals | Profile::Sites => rng.chance(0.5),

@@ -1,4 +1,4 @@
-//! The mixes of the profile `routed`, in which commands go to the preferred replica of their key.
+//! The mixes of the profiles `routed` and `races`, in which commands go to the preferred replica of their key.
 //!
 //! The profiles that it draws from have `--coordinator any` in some of their histories.
 
@@ -38,6 +38,33 @@ impl Mix {
             mix = Mix::draw_with_commands(seed, nodes, Variant::Ordinary);
         }
         Mix { coordinator: CoordinatorChoice::Preferred, ..mix }
+    }
+
+    /// Keys that often have two coordinators, and reads that meet writes which few replicas have. No
+    /// process crashes, and nothing resets a counter, so the checkers excuse little.
+    pub(super) fn draw_races(seed: u64, nodes: Option<usize>) -> Mix {
+        let rng = &mut SimRng::new(seed, "races mix");
+        let drawn = Mix::draw_with_commands(seed, nodes, Variant::Ordinary).commands;
+        let mut commands = drawn.expect("it was drawn with commands");
+        let nodes = nodes.unwrap_or_else(|| rng.pick(&[COPIES, COPIES, 5]));
+        let mut mix = Mix::draw(seed, Some(nodes), Profile::Splits);
+        let levels = vec![Level::One, Level::Quorum, Level::Quorum, Level::Quorum];
+        mix.make_room_for_commands();
+        mix.workload.ops = 120;
+        mix.workload.sessions = 4;
+        mix.workload.kinds = [6.0, 1.0, 0.2, 1.0, 0.0, 0.0];
+        mix.workload.think = Duration::from_millis(20);
+        mix.workload.levels.clone_from(&levels);
+        (mix.mistake, mix.restart_all) = (rng.pick(&[0.1, 0.2]), false);
+        commands.faults_of = Profile::Splits;
+        commands.is_stepped = false;
+        commands.members = 1;
+        commands.sessions = 6;
+        commands.calls = 120;
+        commands.think = Duration::from_millis(rng.pick(&[5, 30]));
+        commands.deeds = [2.0, 3.0, 0.0, 0.0, 0.0, 0.0];
+        commands.levels = levels;
+        Mix { commands: Some(commands), coordinator: CoordinatorChoice::Preferred, ..mix }
     }
 
     /// A healthy cluster in which many clients write the same keys at once, through all nodes.

@@ -22,7 +22,7 @@ use crate::shard::quorum::zones::is_exact;
 /// Whether replies are protected from rivals under these levels and options. With any other, the user
 /// has chosen availability or speed instead.
 #[inline]
-pub(in crate::shard) fn is_protected(
+pub(super) fn is_protected(
     core: &Core,
     (token, key): (Token, &[u8]),
     (read, write): (Level, Level),
@@ -43,7 +43,7 @@ pub(in crate::shard) fn is_protected(
 
 /// The rivals that would make these results wrong. A command without a result is still to come.
 #[inline]
-pub(in crate::shard) fn check_for(commands: &[Command], results: &[CommandResult]) -> RivalCheck {
+pub(super) fn check_for(commands: &[Command], results: &[CommandResult]) -> RivalCheck {
     let checks =
         commands.iter().enumerate().map(|(at, command)| match (command, results.get(at)) {
             (_, Some(CommandResult::Error(_) | CommandResult::Count(0))) => RivalCheck::None,
@@ -63,7 +63,7 @@ pub(in crate::shard) fn check_for(commands: &[Command], results: &[CommandResult
 
 /// The rivals of a write that this replica has. `needs` and the deltas' contexts tell what its
 /// coordinator has seen.
-pub(in crate::shard) fn find<'a>(
+pub(super) fn find<'a>(
     core: &mut Core,
     token: Token,
     (check, needs): (RivalCheck, &DotSet),
