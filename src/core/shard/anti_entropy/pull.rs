@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use rand::RngExt;
+use ringdove_protocol::causality::DotSet;
 use ringdove_protocol::ring::{MemberNumber, Slot};
 use ringdove_protocol::wire::{CopyLimit, PageLimits, PageRequest, PeerMessage, StuckCause};
 
@@ -276,6 +277,14 @@ impl AntiEntropy {
             self.exchanges
                 .rearm(id, core.now.elapsed + core.config.ask_timeout / core.config.hedge_divisor);
         }
+    }
+
+    /// The source of a pull that has brought only some of its pages, and the clock with which it will
+    /// end. Until then the slot may have a part of a batch.
+    pub(in crate::shard) fn unfinished_pull(&self, slot: Slot) -> Option<(MemberNumber, DotSet)> {
+        let is_unfinished = |it: &Exchange| it.slot == slot && it.cursor.began.is_some();
+        let exchange = self.exchanges.get(*self.exchanges.ids(is_unfinished).first()?)?;
+        Some((exchange.peer, exchange.cursor.began.clone()?))
     }
 
     /// Requests the next page of an exchange as soon as the limits allow.

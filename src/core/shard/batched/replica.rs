@@ -156,11 +156,13 @@ impl<'a> Replica<'a> {
             || !must_stay(core, slot, level, options)
     }
 
-    /// Whether the asked replicas have all of the command's slot, or the read may go back.
+    /// Whether the asked replicas have all of the command's slot, including the pages of a pull that has
+    /// not ended, or the read may go back.
     fn replicas_have_slot(&self, verdict: &Verdict) -> bool {
         let (core, slot) = (&self.shard.core, self.command.token.slot());
         let terms = self.command.terms;
         verdict.other_clocks(slot).all(|theirs| core.store.clock(slot).is_within(theirs))
+            && self.shard.anti_entropy.unfinished_pull(slot).is_none()
             || !must_stay(core, slot, terms.read, terms.options())
     }
 

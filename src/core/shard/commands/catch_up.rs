@@ -14,6 +14,8 @@ use ringdove_protocol::wire::{FailureReason, literal};
 
 use super::Coordinator;
 use super::group::{Group, Stage};
+use crate::shard::get::held::must_stay;
+use crate::shard::in_flight::typed::Terms;
 
 /// How long a group waits for writes in flight before it pulls the slot.
 const IN_FLIGHT_WAIT: Duration = Duration::from_millis(2);
@@ -27,6 +29,14 @@ impl Coordinator<'_> {
         // A node that has lost the slot takes no pages, and would wait in vain.
         if !self.core.view.as_ref().is_some_and(|view| view.is_replica(slot)) {
             return self.pass_on_group(id, group);
+        }
+        let Terms { read, write, options, .. } = group.terms;
+        // The pages so far may have split a write, which a read must see whole or not at all.
+        if write.is_none() && group.turn.is_none() && must_stay(self.core, slot, read, options) {
+            let is_new =
+                |(from, _): &(MemberNumber, _)| group.survey.ahead.iter().all(|it| it.0 != *from);
+            let unfinished = self.anti_entropy.unfinished_pull(slot).filter(is_new);
+            group.survey.ahead.extend(unfinished);
         }
         let clock = self.core.store.clock(slot);
         group

@@ -378,7 +378,8 @@ impl Coordinator<'_> {
         let reply_bytes_max = job.request.reply_bytes_max.filter(|_| !job.has_begun);
         let Job { request, results, progress, has_deleted_expired, .. } = job;
         let mut execution =
-            Execution::new(self.core, key, &request.commands, (now_ms, stable), &mut round.draft);
+            Execution::new(self.core, key, &request.commands, (now_ms, stable), &mut round.draft)
+                .reading_at_once();
         let ended = (|| {
             if is_repeated && holds(Rule::OverwriteOnce) && execution.confirm_overwrite() {
                 return Ok(());

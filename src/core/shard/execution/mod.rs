@@ -208,6 +208,8 @@ pub(super) struct Execution<'a> {
     extended: Option<u64>,
     /// What the request's scripts may still use.
     script_budget: ScriptBudget,
+    /// Whether a read of a whole collection may take more steps, so that it sees one state.
+    reads_at_once: bool,
     restart: Restart,
     done: Done,
 }
@@ -242,6 +244,7 @@ impl<'a> Execution<'a> {
             stable,
             wants_stable,
             keeps_progress: false,
+            reads_at_once: false,
             extended: None,
             script_budget: ScriptBudget::FULL,
         }
@@ -250,6 +253,11 @@ impl<'a> Execution<'a> {
     /// Lets the request wait for the disk under the token of another key.
     pub(super) fn waiting_at(self, gate_token: Token) -> Self {
         Execution { gate_token, ..self }
+    }
+
+    /// Lets a collection be read in one step if it can be written in one.
+    pub(super) fn reading_at_once(self) -> Self {
+        Execution { reads_at_once: true, ..self }
     }
 
     /// How many steps were taken.
@@ -300,7 +308,7 @@ impl<'a> Execution<'a> {
             && (self.request.is_transaction || self.is_large_write())
             && self.prepare_transaction()?;
         for command in &self.request.commands[results.len()..] {
-            if is_atomic {
+            if is_atomic || self.reads_at_once && self.is_large_read(command) {
                 self.give_steps_for(command);
             }
             if !results.is_empty() && !self.has_room_for_answer_of(command) {

@@ -1,5 +1,6 @@
 //! Lets the commands of a transaction run without a pause, so that their writes are in one batch.
-//! A single large write runs in the same way, so that no reader sees a part of it.
+//! A single large write runs in the same way, so that no reader sees a part of it, and so does a
+//! read of such a collection.
 //!
 //! Nothing can be rolled back. So an upper bound of what the commands will write is worked out
 //! before the first one runs. If that exceeds a limit, a trial on a scratch copy decides.
@@ -32,6 +33,25 @@ impl Execution<'_> {
         let may_remove_all = self.may_clear(write) || matches!(write, Command::RemoveRange { .. });
         let stored = may_remove_all.then(|| self.collection()).flatten();
         write.weight() + stored.map_or(0, |it| it.entries() as usize) >= self.steps
+    }
+
+    /// Whether a command begins to list a collection that one write could change as a whole, and that
+    /// would otherwise take several pages.
+    pub(super) fn is_large_read(&self, command: &Command) -> bool {
+        let data_type = match *command {
+            Command::Scan { data_type, cursor: 0, limit: None, .. } => data_type,
+            Command::Fields { limit: None, .. } => DataType::Hash,
+            Command::Range { after: None, limit, .. }
+                if limit.is_none_or(|it| it >= self.steps as u64) =>
+            {
+                DataType::SortedSet
+            }
+            _ => return false,
+        };
+        let entries = self.collection().map_or(0, |it| it.entries() as usize);
+        entries >= self.steps
+            && self.member_count(data_type) <= self.core.config.members_per_write as u64
+            && self.core.config.members_per_write > self.core.config.members_per_step
     }
 
     /// Returns whether the commands can run at once. If they cannot, a single write runs in steps,
