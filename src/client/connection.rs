@@ -27,7 +27,7 @@ use bytes::BytesMut;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use ringdove_io::rt::{self, TcpStream};
 use ringdove_io::security::{ReadingHalf, WritingHalf};
-use ringdove_protocol::ring::{Epoch, Token};
+use ringdove_protocol::ring::{Epoch, PROTOCOL_MIN, Token};
 use ringdove_protocol::wire::{
     self, Frame, HEARTBEAT_ID, Question, Request, Response, Welcome, WireError,
 };
@@ -435,6 +435,9 @@ impl Connection {
         frame: &mut Frame<Request>,
         deadlines: Deadlines,
     ) -> Result<SentRequest, SendError> {
+        if let Request::Put(write) = &mut frame.message {
+            write.age_ms = write.age_ms.filter(|_| self.welcome.protocol > PROTOCOL_MIN);
+        }
         let permit = match deadlines.exceeds_limit {
             true => None,
             false => Some(self.shared.permits.acquire().await.ok_or(SendError::Unusable)?),

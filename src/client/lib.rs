@@ -205,6 +205,7 @@ mod invalid;
 mod keys;
 mod latency;
 mod lease;
+mod operation_id;
 mod permits;
 mod policies;
 mod pool;
@@ -466,7 +467,7 @@ impl<E: From<RequestError>> Client<E> {
             basis: Basis::Overwrite,
             level: Level::default(),
             strict: false,
-            operation: rand::random(),
+            operation: operation_id::draw(),
             again: false,
             writer: self.options.name.clone(),
             timeout_ms: millis(self.options.timeout),

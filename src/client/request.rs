@@ -172,9 +172,9 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
     /// Retries the write with this operation ID, whose outcome is unknown. Everything else in the
     /// write must be the same.
     ///
-    /// The node looks for the first attempt, and writes it again under the same dot. If no replica
-    /// that answers has that attempt, this is a new write, so an overwrite then also replaces
-    /// values that were written after the first attempt.
+    /// If the first attempt took effect, the retry only completes it, and otherwise it is a new write.
+    /// The outcome stays unknown if the replicas no longer remember that far back. They can tell that
+    /// only of an ID that the client has drawn, not of one that was [chosen](Self::operation).
     pub fn retry(self, operation: u128) -> Self {
         self.operation(operation).again()
     }
@@ -228,7 +228,9 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
     /// The write as it would be sent.
     #[doc(hidden)]
     pub fn into_write(self) -> Write {
-        Write::from(self.put).with_ttl(self.ttl).with_options(self.options)
+        let age_ms =
+            self.put.again.then(|| super::operation_id::age_ms(self.put.operation)).flatten();
+        Write { age_ms, ..Write::from(self.put).with_ttl(self.ttl).with_options(self.options) }
     }
 
     /// Sends the request and waits for the reply. Awaiting the request does the same.

@@ -91,8 +91,8 @@ impl<'a, E: From<RequestError>> PutRequest<'a, E> {
     /// Retries the write like [`GetRequest::retry_for`], under one operation ID. If it never succeeds
     /// and any attempt may have been applied, the error is [`RequestError::Unknown`].
     ///
-    /// An overwrite is not retried once its outcome is unknown, because it would replace what others
-    /// have written since. Give the write a [context](Self::context), or make it [blind](Self::blind).
+    /// An overwrite is not retried once its outcome is unknown, because it may be the retry that
+    /// takes effect, and replaces what others have written since. Give the write a [context](Self::context), or make it [blind](Self::blind).
     pub fn retry_for(self, period: Duration) -> Retrying<Self> {
         Retrying { request: self, period }
     }

@@ -24,6 +24,7 @@ pub(super) const EXPIRES_AT: HeaderName = HeaderName::from_static("ringdove-expi
 pub(super) const FENCE: HeaderName = HeaderName::from_static("ringdove-fence");
 /// Identifies a write, and is the same in every retry.
 pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+pub(super) const IDEMPOTENCY_AGE: HeaderName = HeaderName::from_static("idempotency-age-ms");
 
 /// The `ringdove-` headers that a request may have, unless it is one for a lease.
 const KNOWN: [HeaderName; 5] = [CONTEXT, EXPIRES_AT, FLOOR, TTL, WRITER];

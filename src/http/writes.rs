@@ -13,7 +13,8 @@ use ringdove_protocol::wire::{Basis, NAME_BYTES_MAX, Outcome, Put, PutReply, Req
 use siphasher::sip128::{Hasher128, SipHasher24};
 
 use super::headers::{
-    self, CONTEXT, EXPIRES_AT, FLOOR, IDEMPOTENCY_KEY, TTL, WRITER, set, set_context, set_short,
+    self, CONTEXT, EXPIRES_AT, FLOOR, IDEMPOTENCY_AGE, IDEMPOTENCY_KEY, TTL, WRITER, set,
+    set_context, set_short,
 };
 use super::problem::Problem;
 use super::query::Query;
@@ -58,7 +59,20 @@ pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Wri
         forwarded: false,
     };
     query.end()?;
-    with_ttl_text(Write::from(put).with_options(chosen.options()), headers::text(headers, &TTL)?)
+    let age_ms = age_ms(headers, put.again)?;
+    let write = Write { age_ms, ..Write::from(put).with_options(chosen.options()) };
+    with_ttl_text(write, headers::text(headers, &TTL)?)
+}
+
+/// The age of the first attempt at a write, if this is a retry that states it.
+fn age_ms(headers: &HeaderMap, has_key: bool) -> Result<Option<u64>, Problem> {
+    let Some(text) = headers::text(headers, &IDEMPOTENCY_AGE)? else { return Ok(None) };
+    text.parse().ok().filter(|_| has_key).map(Some).ok_or_else(|| {
+        Problem::invalid(
+            "idempotency-age-ms needs a whole number, and an idempotency-key; nothing was written",
+            "send the key of the first attempt, and the milliseconds since that was sent",
+        )
+    })
 }
 
 /// The write with the TTL that a header or a field names, if there is one.
@@ -362,6 +376,9 @@ mod tests {
         assert!(first.again && first.operation == second.operation);
         assert_ne!(first.operation, one("order 8").operation);
         assert!(!write("", &[]).unwrap().put.again);
+        let aged = |text| write("", &[("idempotency-key", "a"), ("idempotency-age-ms", text)]);
+        assert_eq!(aged("1500").unwrap().age_ms, Some(1_500));
+        assert!(aged("1.5s").is_err() && write("", &[("idempotency-age-ms", "1")]).is_err());
     }
 
     #[test]

@@ -522,6 +522,8 @@ rules! {
     RivalsAreTold,
     /// A quorum read is answered only when a majority has the state that it shows.
     ReadsStay,
+    /// A retry does not take effect again, whatever has become of its earlier attempt.
+    RetryOnce,
     /// A delete in several steps ends the whole collection in the first one.
     EndFirst,
     /// A node whose connections are coming back waits for the replicas, and uses no fallbacks instead.

@@ -105,8 +105,8 @@ impl WriteArgs {
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct RetryArgs {
     /// Retry a write whose outcome is unknown, with the operation ID in the error, or in
-    /// `operation` of -o json; all else must be the same. With --context or --blind no write is
-    /// lost, and no reader sees the value twice. Without them the retry also replaces newer writes
+    /// `operation` of -o json; all else must be the same. It does not take effect twice. If the
+    /// first attempt had no effect, a retry without --context or --blind also replaces newer writes
     #[arg(
         long,
         value_name = "OPERATION",

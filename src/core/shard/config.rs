@@ -76,6 +76,8 @@ pub struct ShardConfig {
     pub operations_max: usize,
     /// The limit on the bytes of keys and values in the cache of recent writes.
     pub operation_bytes_max: u64,
+    /// The limit on the bytes in which a replica remembers the operation IDs of the latest writes.
+    pub attempt_bytes_max: u64,
 
     /// The limit on the bytes of hints. Further hints are declined as overloaded.
     pub hint_bytes_max: u64,
@@ -188,6 +190,7 @@ impl Default for ShardConfig {
             frame_values_max: (8 << 20) + (256 << 10),
             operations_max: 4_096,
             operation_bytes_max: 8 << 20,
+            attempt_bytes_max: 17 << 20,
             hint_bytes_max: 1 << 30,
             key_memory_max: u64::MAX,
             orders_bytes_max: 320 << 20,

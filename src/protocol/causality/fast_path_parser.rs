@@ -189,6 +189,12 @@ impl<'a> ValueRef<'a> {
         ValueRef { bytes, expires_at }
     }
 
+    /// The value's [`Meta::operation`](super::Meta::operation), which follows its format.
+    #[inline]
+    pub fn operation(&self) -> u128 {
+        self.bytes[1..].first_chunk().map_or(0, |it| u128::from_le_bytes(*it))
+    }
+
     /// The value's [`Meta::stamp`](super::Meta::stamp), which follows its format and its operation.
     #[inline]
     pub fn stamp(&self) -> u64 {

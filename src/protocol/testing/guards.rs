@@ -50,6 +50,7 @@ const SCRIPTS_BESIDE_HISTORIES: &[(Rule, &str)] = &[
     (Rule::ExpiryAsksMajority, "a_replica_that_missed_a_ttl_record_deletes_no_member"),
     (Rule::RivalsAreTold, "two_coordinators_never_give_the_same_reply"),
     (Rule::ReadsStay, "a_quorum_read_never_goes_back"),
+    (Rule::RetryOnce, "a_retry_never_takes_effect_twice"),
     (Rule::ConfirmNoOp, "a_repeated_removal_needs_a_quorum"),
     (Rule::AwaitReplicas, "a_node_whose_lanes_reopen_waits_for_the_replicas"),
     (Rule::NewActorAfterRollback, "a_node_that_went_back_with_its_memory_reuses_no_dot"),

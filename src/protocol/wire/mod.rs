@@ -79,6 +79,7 @@ pub use many_keys::key_range::Place;
 pub use many_keys::key_range::{KeyBounds, ListedNames, NameRange, Selection};
 pub use many_keys::keys::*;
 pub use many_keys::typed_keys::{KeyQuery, KeyTypes, TypedKey, TypedKeyPage};
+pub use messages::attempt::{Recalled, Remember, WriteAttempt};
 pub use messages::batch::RECORD_BYTES;
 pub use messages::batch::{RivalCheck, WriteBatch};
 pub use messages::copy::{

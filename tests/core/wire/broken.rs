@@ -36,6 +36,7 @@ fn fixed(kind: Kind) -> bool {
         | Kind::ReadJournal
         | Kind::JournalPage
         | Kind::Time
+        | Kind::Remember
         | Kind::Copy
         | Kind::Activity
         | Kind::Summary

@@ -278,6 +278,9 @@ fn about_a_key() -> impl Strategy<Value = PeerMessage> {
         entry,
         hints,
     });
+    let attempt = (dot(), any::<u32>()).prop_map(|(dot, checksum)| WriteAttempt { dot, checksum });
+    let recalled = (option::of(attempt), any::<u64>())
+        .prop_map(|(attempt, reach_ms)| Recalled { attempt, reach_ms });
     prop_oneof![
         store.prop_map(PeerMessage::Store),
         hint.prop_map(PeerMessage::KeepHint),
@@ -285,13 +288,15 @@ fn about_a_key() -> impl Strategy<Value = PeerMessage> {
         set().prop_map(PeerMessage::StoredBeside),
         Just(PeerMessage::Kept),
         decline.prop_map(PeerMessage::Declined),
-        (key(), vec(dot(), 0..9), any::<bool>()).prop_map(|(key, have, synced)| {
-            let digest = have.len() % 2 == 1;
-            PeerMessage::Fetch(Fetch { key, have, synced, local: synced, digest })
-        }),
-        (any::<[bool; 2]>(), set(), entry(option::of(value()))).prop_map(
-            |([recovering, has_subkeys], clock, entry)| {
-                PeerMessage::Fetched(Fetched { recovering, has_subkeys, clock, entry })
+        (key(), vec(dot(), 0..9), any::<bool>(), any::<Option<u128>>()).prop_map(
+            |(key, have, synced, operation)| {
+                let digest = have.len() % 2 == 1;
+                PeerMessage::Fetch(Fetch { key, have, synced, local: synced, digest, operation })
+            }
+        ),
+        (any::<[bool; 2]>(), set(), entry(option::of(value())), option::of(recalled)).prop_map(
+            |([recovering, has_subkeys], clock, entry, recalled)| {
+                PeerMessage::Fetched(Fetched { recovering, has_subkeys, clock, entry, recalled })
             }
         ),
         key().prop_map(|key| PeerMessage::Inspect(Inspect { key })),

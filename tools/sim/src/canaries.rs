@@ -142,7 +142,7 @@ const ROUTING: &[Rule] =
     &[Rule::OneCoordinator, Rule::KeyQueue, Rule::OverwriteOnce, Rule::RouteInOrder];
 
 /// The rules that keep answers exact while a key has several coordinators, or its replicas differ.
-const RACES: &[Rule] = &[Rule::RivalsAreTold, Rule::ReadsStay];
+const RACES: &[Rule] = &[Rule::RivalsAreTold, Rule::ReadsStay, Rule::RetryOnce];
 
 /// The rules of confirmations.
 const CONFIRMATIONS: &[Rule] =

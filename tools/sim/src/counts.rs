@@ -184,6 +184,8 @@ counts! {
     concurrent_increments "concurrent increments",
     /// Pairs of quorum reads of one key, of which one had ended before the other began.
     read_pairs "ordered pairs of reads",
+    /// Retries that were answered after their first attempt had succeeded on a quorum.
+    needless_retries "retries of successful writes",
     /// Requests that were served as batched commands.
     batched "batched commands",
     /// Those of them that read or write at the level one.

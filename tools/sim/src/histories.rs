@@ -199,7 +199,11 @@ fn a_slow_node_is_hidden_and_hands_its_keys_over_in_order() {
 
 #[test]
 fn racing_increments_and_reads_get_exact_answers() {
-    exercising(0..300, Profile::Races, claims!(concurrent_increments, read_pairs, unknown_calls));
+    exercising(
+        0..300,
+        Profile::Races,
+        claims!(concurrent_increments, read_pairs, needless_retries, unknown_calls),
+    );
 }
 
 #[test]

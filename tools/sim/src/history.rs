@@ -152,6 +152,10 @@ pub(crate) struct Op {
     pub(crate) strict: bool,
     /// The number of attempts.
     pub(crate) tries: u32,
+    /// The dots of a write whose first attempt had succeeded on a quorum, when the reply was dropped.
+    pub(crate) dots_when_done: Vec<Dot>,
+    /// The dot in the last reply to a write.
+    pub(crate) reply_dot: Option<Dot>,
     /// Whether a dot was minted for this delete, or for one that the observer cannot tell from it.
     pub(crate) may_be_minted: bool,
     /// What each attempt at an overwrite had seen, by its dot.
@@ -208,6 +212,8 @@ impl Op {
             dots: Vec::new(),
             strict: false,
             tries: 0,
+            dots_when_done: Vec::new(),
+            reply_dot: None,
             may_be_minted: false,
             attempts: Vec::new(),
             excused: false,

@@ -81,6 +81,11 @@ impl Observer {
         }
     }
 
+    /// Whether a dot is that of a version in a key's history, and not of the write itself.
+    pub(crate) fn is_version(&self, slot: Slot, dot: Dot) -> bool {
+        matches!(self.events.get(&(slot, dot)), Some(Event::Value { key, .. }) if key.is_history())
+    }
+
     /// Every dot that was minted for an operation.
     pub(crate) fn dots(&self) -> impl Iterator<Item = (Slot, Dot)> + '_ {
         self.ops.keys().copied()

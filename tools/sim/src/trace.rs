@@ -179,6 +179,9 @@ fn brief_peer_message(message: &PeerMessage) -> String {
         PeerMessage::Stored => "stored".to_owned(),
         PeerMessage::StoredBeside(uncovered) => format!("stored beside {uncovered}"),
         PeerMessage::Kept => "kept".to_owned(),
+        PeerMessage::Remember(it) => {
+            format!("remember operation {} as {}", it.operation, it.attempt.dot)
+        }
         PeerMessage::Declined(why) => format!("declined {why:?}"),
         PeerMessage::Fetch(fetch) => {
             format!("fetch {} have {}", fetch.key, dots(&fetch.have))

@@ -1,7 +1,7 @@
 //! Answers typed requests, each in the form that its client expects.
 
 use bytes::Bytes;
-use ringdove_protocol::causality::{DotSet, Meta, Value};
+use ringdove_protocol::causality::{Dot, DotSet, Meta, Value};
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{
@@ -12,6 +12,7 @@ use ringdove_protocol::wire::{
 use super::group::{Group, Job};
 use super::survey::TIMER_GRACE;
 use super::{Coordinator, plain_in_serial};
+use crate::shard::core::Core;
 use crate::shard::get::Purpose;
 use crate::shard::get::held::must_stay;
 use crate::shard::in_flight::shown::{Replies, Shown};
@@ -20,16 +21,12 @@ use crate::shard::put::unmet_with_read;
 use crate::shard::quorum::zones;
 use crate::shard::replies::ReplyTo;
 
-/// The answer of a write that is done, or of one whose outcome is unknown.
-fn put_reply(outcome: Outcome, (owners, needed): (u8, u8)) -> PutReply {
-    PutReply {
-        outcome,
-        dot: None,
-        context: Bytes::new(),
-        owners,
-        fallbacks: 0,
-        needed,
-        siblings: 0,
+/// Lets the replicas recognize a retry of a request, if that is a delete without a context.
+pub(super) fn announce_delete(core: &mut Core, request: &TypedRequest, dot: Option<Dot>) {
+    if let (ReplyForm::Overwrite(write), Some(dot)) = (&request.form, dot)
+        && write.put.value.is_none()
+    {
+        core.announce_delete(write.put.operation, Token::of(&request.key), dot);
     }
 }
 
@@ -109,7 +106,7 @@ impl Coordinator<'_> {
             true => {
                 log::debug!("a request in slot {} has ended in part: {reason}", token.slot());
                 let needed = self.nodes_needed(&job.request, token);
-                Response::PutReply(put_reply(Outcome::Unknown, (0, needed)))
+                Response::PutReply(PutReply::without_write(Outcome::Unknown, 0, needed))
             }
             false => Response::Failure(reason),
         };
@@ -228,6 +225,8 @@ impl Coordinator<'_> {
         self.core.hold_notifications(request.reply_to, notifications);
         self.core.release_notifications(request.reply_to, || true);
         let is_serial = request.key.is_serial() && group.turn.is_some();
+        // The dot of a serial write stands only once its turn is decided.
+        announce_delete(self.core, &request, last_dot.filter(|_| is_serial));
         let below_level = |count: u8, needed: u8| {
             if is_short { count.min(needed.saturating_sub(1)) } else { count }
         };
@@ -237,17 +236,19 @@ impl Coordinator<'_> {
         };
         let acknowledged = || match batch {
             Some(reply) if !is_short || reply.is_short() => reply.clone(),
-            Some(reply) => {
-                put_reply(Outcome::Ok, (below_level(reply.owners, reply.needed), reply.needed))
-            }
+            Some(reply) => PutReply::without_write(
+                Outcome::Ok,
+                below_level(reply.owners, reply.needed),
+                reply.needed,
+            ),
             None if is_serial => {
-                put_reply(Outcome::Ok, (group.survey.answered, group.survey.needed))
+                PutReply::without_write(Outcome::Ok, group.survey.answered, group.survey.needed)
             }
             None if is_short => {
                 let Survey { answered, needed, .. } = group.survey;
-                put_reply(Outcome::Ok, (below_level(answered, needed), needed.max(1)))
+                PutReply::without_write(Outcome::Ok, below_level(answered, needed), needed.max(1))
             }
-            None => put_reply(Outcome::Ok, (0, 0)),
+            None => PutReply::without_write(Outcome::Ok, 0, 0),
         };
         let response = match request.form {
             ReplyForm::Results | ReplyForm::Sweep(_) => {
@@ -261,8 +262,14 @@ impl Coordinator<'_> {
                     time_ms,
                 })
             }
-            ReplyForm::Overwrite(_) if is_serial => {
-                plain_in_serial::written(results, acknowledged())
+            ReplyForm::Overwrite(write) if is_serial => {
+                let earlier = self.core.attempts.get(write.put.operation, Token::of(&request.key));
+                let has_written = last_dot.is_some();
+                plain_in_serial::written(
+                    results,
+                    (has_written, earlier.map(|it| it.dot)),
+                    acknowledged(),
+                )
             }
             ReplyForm::Read(_) if is_serial => plain_in_serial::read(results, &group.survey),
             ReplyForm::Overwrite(_) => {

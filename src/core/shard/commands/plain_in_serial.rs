@@ -5,7 +5,7 @@
 //! it replaces all that the key has.
 
 use bytes::Bytes;
-use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::causality::{Dot, DotSet};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::types::DataType;
@@ -34,8 +34,6 @@ impl Coordinator<'_> {
         let condition = match &put.basis {
             Basis::Context(context) => Some(Condition::Seen(context.clone())),
             Basis::Blind => Some(Condition::Seen(Bytes::new())),
-            // Every key meets this one, but a conditional write looks for its earlier attempt.
-            Basis::Overwrite if put.again => Some(Condition::OtherVersion(Vec::new())),
             Basis::Overwrite => None,
         };
         if let Err(reason) = self.check_context(&put.key, &put.basis) {
@@ -91,13 +89,28 @@ pub(super) fn read(
 }
 
 /// The answer to a plain write or delete, of which `acknowledged` has the numbers of replicas.
-pub(super) fn written(results: Vec<CommandResult>, acknowledged: PutReply) -> Response {
+/// `earlier` is the dot of its earlier attempt, if it is a retry.
+pub(super) fn written(
+    results: Vec<CommandResult>,
+    (has_written, earlier): (bool, Option<Dot>),
+    acknowledged: PutReply,
+) -> Response {
     Response::Failure(match &results[..] {
         [CommandResult::Unmet(_), _] => FailureReason::NotSeen,
         [CommandResult::Error(CommandError::OperationReused), _] => {
             FailureReason::OperationIdReused
         }
         [CommandResult::Error(_), _] => FailureReason::ForeignContext,
+        // A retry has found its earlier attempt replaced, by a value that its client has not seen.
+        [_, CommandResult::State(state)]
+            if !has_written && state.values.iter().any(|it| Some(it.dot) != earlier) =>
+        {
+            return Response::PutReply(PutReply {
+                dot: None,
+                context: Bytes::new(),
+                ..acknowledged
+            });
+        }
         [_, CommandResult::State(state)] => {
             return Response::PutReply(PutReply {
                 dot: state.values.first().map(|it| it.dot),

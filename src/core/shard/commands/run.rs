@@ -14,6 +14,7 @@ use ringdove_protocol::wire::{
 };
 
 use super::Coordinator;
+use super::answers::announce_delete;
 use super::group::{Group, Job, Stage};
 use super::write_rules::{BatchBasis, Room, log_bytes, members_named, members_stored};
 use crate::expiry::commands::{Request, Treatment};
@@ -408,6 +409,9 @@ impl Coordinator<'_> {
         }
         if let Some((_, delta)) = round.draft.deltas[written_before..].last() {
             (job.last_dot, job.request.has_written) = (delta.dots().next(), writes);
+            if ended.is_ok() {
+                announce_delete(self.core, &job.request, job.last_dot);
+            }
         }
         // So far the request has only deleted what had expired.
         job.request.has_written &= ended != Err(Stop::TooLarge);

@@ -6,6 +6,7 @@
 //! Invariant: the core never calls a part. Work that a part must do later is queued as a [`Ready`],
 //! and the shard passes it on.
 
+mod attempts;
 pub(super) mod changes;
 pub(super) mod dot_counters;
 pub(super) mod entry_counts;
@@ -116,6 +117,7 @@ pub(super) struct Core {
     /// How many more bytes of missing versions this shard may write to each member. A large value
     /// leaves a debt. `None` if the driver sets no limit.
     pub(super) backfill: Option<BTreeMap<MemberNumber, i64>>,
+    pub(super) attempts: attempts::Attempts,
     /// The latest writes to serial buckets.
     pub(super) recent_writes: recent_writes::RecentWrites,
     /// The last dot of this shard's decisions in each slot, since the process started.
@@ -208,6 +210,7 @@ impl Core {
             in_transactions: slots_in_transactions(&store),
             versions_added: 0,
             backfill: None,
+            attempts: attempts::Attempts::default(),
             recent_writes: recent_writes::RecentWrites::default(),
             decided: BTreeMap::new(),
             patched: BTreeSet::new(),

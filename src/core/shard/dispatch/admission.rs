@@ -19,6 +19,7 @@ use crate::shard::forward::reconnect::Admitted;
 use crate::shard::forward::{RoutedRequest, can_coordinate};
 use crate::shard::get::Purpose;
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
+use crate::shard::put::needs_lookup;
 use crate::shard::quorum::zones;
 use crate::shard::replies::{Head, ReplyTo};
 use crate::shard::watch::WatchTerms;
@@ -137,6 +138,9 @@ impl Shard {
         // A member's frame may arrive twice, and its first copy is still waiting.
         if request.wait_ms().is_some() && self.core.waits.contains_key(&reply_to) {
             return;
+        }
+        if let Request::Put(write) = &mut request {
+            write.age_ms = write.age_ms.filter(|_| self.core.peers_remember());
         }
         let scope = self.apply_policy(reply_to, &mut request);
         let token = request.keyed().map_or(head.token, |keyed| Token::of(keyed.key));
@@ -312,6 +316,9 @@ impl Shard {
         let core = &mut self.core;
         let is_serial = |key: &Key| key.is_serial() && holds(Rule::PlainIsSerial);
         match request {
+            Request::Put(write) if needs_lookup(core, head.token, &write) => {
+                self.puts.start_lookup(core, &self.hints, reply_to, write);
+            }
             Request::Put(write) if is_serial(&write.put.key) => {
                 self.coordinator().begin_serial_write(reply_to, write);
             }

@@ -252,8 +252,10 @@ fn change_bytes(core: &Core, token: Token, key: &Key, commands: Option<&Commands
 impl Shard {
     /// Makes requests wait for their part of the node's memory. Call it before the first event.
     pub fn share_request_memory(&mut self, memory: RequestMemory) {
-        let cache_bytes = &mut self.core.config.operation_bytes_max;
-        *cache_bytes = memory.recent_writes_max.min(*cache_bytes);
+        let config = &mut self.core.config;
+        for bytes in [&mut config.operation_bytes_max, &mut config.attempt_bytes_max] {
+            *bytes = memory.recent_writes_max.min(*bytes);
+        }
         self.core.room.limit_to(memory);
     }
 
@@ -283,6 +285,7 @@ impl Shard {
             + REQUEST_OVERHEAD * forwarded
             + ACKNOWLEDGEMENT_BYTES * self.core.unsynced.len() as u64
             + self.puts.dedup_cache.bytes()
+            + self.core.attempts.bytes()
     }
 
     /// The memory of the small requests that this shard coordinates. Forwarded ones are left out:

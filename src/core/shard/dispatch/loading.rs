@@ -47,6 +47,7 @@ fn rows_of(message: &PeerMessage) -> Rows<'_> {
         | PeerMessage::Fetch(_)
         | PeerMessage::Fetched(_)
         | PeerMessage::Kept
+        | PeerMessage::Remember(_)
         | PeerMessage::Summary(_)
         | PeerMessage::SlotHashes(_)
         | PeerMessage::ClocksWanted(_)

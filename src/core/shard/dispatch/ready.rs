@@ -17,6 +17,7 @@ use crate::shard::expiry::note_expiries;
 use crate::shard::get::{get_from_hints, reply_from_hints, send_fetched};
 use crate::shard::in_flight::continuations::{AfterFsync, AfterRead, Ready};
 use crate::shard::in_flight::loads::{Load, Values};
+use crate::shard::put::needs_lookup;
 use crate::shard::repair::read_repair::send_repairs;
 use crate::shard::replies::ReplyTo;
 use crate::storage::ValuePointer;
@@ -204,7 +205,11 @@ impl Shard {
         match request {
             // This node keeps the write as hints, or says how many replicas it lacks.
             Request::Put(write) if !write.put.strict && !is_settled => {
-                self.puts.coordinate(&mut self.core, &mut self.hints, reply_to, write)
+                let (core, hints) = (&mut self.core, &mut self.hints);
+                match needs_lookup(core, token, &write) {
+                    true => self.puts.start_lookup(core, hints, reply_to, write),
+                    false => self.puts.coordinate(core, hints, reply_to, write),
+                }
             }
             Request::Get(read) if may_use_hints && self.hints.has_any(&read.get.key) => {
                 get_from_hints(&mut self.core, &self.hints, reply_to, read);

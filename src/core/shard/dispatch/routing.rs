@@ -259,6 +259,7 @@ impl Shard {
                     self.puts.on_hint_kept(core, head.request, put, from);
                 }
             }
+            PeerMessage::Remember(it) => core.note_attempt(it.operation, head.token, || it.attempt),
             PeerMessage::Declined(Decline::OtherRing) => self.on_epoch_mismatch(from, head.request),
             PeerMessage::Declined(Decline::Unsettled) if head.request == ANNOUNCEMENT_ID => {
                 Handovers::on_announcement(core, from, head.slot);
@@ -337,6 +338,7 @@ impl Shard {
         self.move_all_to_slow_path();
         self.core.replicas = ReplicaTable::of(&view);
         self.core.peers.on_view(&view, self.core.now.elapsed);
+        self.core.attempts.on_ring(view.ring.epoch, self.core.now.elapsed);
         self.handovers.on_view(&self.core);
         self.update_retired_actors(&view);
         self.core.notifications.are_on = view.ring.policies.has_events();
@@ -495,7 +497,7 @@ impl Shard {
         } else if let Some(held) = self.gets.held.waiting.take(id) {
             self.gets.held.on_timer(core, id, held);
         } else if let Some(lookup) = self.puts.retry_lookups.take(id) {
-            self.puts.finish_lookup(core, hints, id, lookup);
+            self.puts.on_lookup_timer(core, hints, id, lookup);
         } else if let Some(forward) = self.forwards.waiting.take(id) {
             self.forwards.on_timer(core, hints, id, forward);
         } else if let Some(confirmation) = self.confirmations.waiting.take(id) {

@@ -2,6 +2,7 @@
 //! requests, on a scratch copy.
 
 use bytes::Bytes;
+use ringdove_protocol::ring::Token;
 use ringdove_protocol::types::{Content, DataType};
 use ringdove_protocol::wire::{
     Command, CommandError, CommandResult, Condition, Expiry, HistoryCommand, ScoreConditions,
@@ -74,7 +75,12 @@ impl Execution<'_> {
             {
                 return if is_atomic { Err(Stop::TooLarge) } else { Ok(results) };
             }
-            let result = self.run_for(&key, command, &mut Progress::default())?;
+            let result = match command {
+                Command::Set { .. } | Command::Delete if self.has_taken_effect() => {
+                    CommandResult::Content(None)
+                }
+                _ => self.run_for(&key, command, &mut Progress::default())?,
+            };
             // The rest of a result comes from a later state, which only a single read can bear.
             let is_incomplete = command.rest(&result).is_some();
             let is_last = results.len() + 1 == commands.len();
@@ -99,6 +105,18 @@ impl Execution<'_> {
             }
         }
         Ok(results)
+    }
+
+    /// Whether an earlier attempt at the request was decided, as far as this replica remembers.
+    fn has_taken_effect(&self) -> bool {
+        let token = Token::of(self.key);
+        let attempt = self.request.operation.and_then(|it| self.core.attempts.get(it.get(), token));
+        let value = match self.request.commands.first() {
+            Some(Command::Set { value, .. } | Command::SetIf { value, .. }) => Some(&value[..]),
+            _ => None,
+        };
+        let clock = self.core.store.clock(token.slot());
+        attempt.is_some_and(|it| it.is_of(value) && clock.contains(it.dot))
     }
 
     pub(super) fn is_met(&mut self, condition: &Condition) -> Result<bool, Stop> {
@@ -144,7 +162,12 @@ impl Execution<'_> {
             match values.iter().find(|(_, it)| it.meta.operation == operation.get()) {
                 Some((_, own)) if own.bytes == *value => return Ok(CommandResult::Content(None)),
                 Some(_) => return Err(CommandError::OperationReused.into()),
-                None => {}
+                None if !self.has_taken_effect() => {}
+                // The value is gone. Whoever has set a condition must not believe that the key has it.
+                None if matches!(condition, Condition::Seen(_)) => {
+                    return Ok(CommandResult::Content(None));
+                }
+                None => return Ok(CommandResult::Unmet(None)),
             }
         }
         if self.is_met(condition)? {

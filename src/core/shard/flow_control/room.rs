@@ -48,7 +48,7 @@ pub struct RequestMemory {
     pub(in crate::shard) forward_window: u64,
     /// The memory of one shard's small requests.
     small_max: u64,
-    /// The memory of one shard's cache of recent writes.
+    /// The memory of one shard's cache of recent writes, and again that of their operation IDs.
     pub(in crate::shard) recent_writes_max: u64,
 }
 

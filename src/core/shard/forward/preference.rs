@@ -165,8 +165,14 @@ pub(super) fn is_silent(core: &Core, replica: MemberNumber) -> bool {
 /// for the answer: any message shows that the replica runs.
 pub(super) fn probe(core: &mut Core, replica: MemberNumber, key: &Key) {
     if core.peers.begin_probe(replica, core.now.elapsed) {
-        let fetch =
-            Fetch { key: key.clone(), have: Vec::new(), synced: false, local: false, digest: true };
+        let fetch = Fetch {
+            key: key.clone(),
+            have: Vec::new(),
+            synced: false,
+            local: false,
+            digest: true,
+            operation: None,
+        };
         let head = Head::key(Token::of(key), core.ids.draw());
         core.send(replica, head, PeerMessage::Fetch(fetch));
     }

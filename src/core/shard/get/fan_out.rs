@@ -53,7 +53,14 @@ fn send_fetch(core: &mut Core, id: u64, get: &mut GetRequest, replica: MemberNum
     let have: BTreeSet<Dot> = readable.chain(get.values.keys().copied()).collect();
     let have = have.into_iter().chain(get.local.renewals().dots()).collect();
     let synced = get.wants_synced();
-    let fetch = Fetch { key: get.key.clone(), have, synced, local: get.options.local, digest };
+    let fetch = Fetch {
+        key: get.key.clone(),
+        have,
+        synced,
+        local: get.options.local,
+        digest,
+        operation: None,
+    };
     core.send(replica, Head::key(get.token, id), PeerMessage::Fetch(fetch));
     core.peers.on_request_sent(replica, id, Some(Timed::Fetch), core.now.elapsed);
     get.pending.insert(replica);

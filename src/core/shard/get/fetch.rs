@@ -77,12 +77,23 @@ pub(super) fn answer_fetch(
         }
         core.room.fetched_bytes += bytes;
     }
-    let Fetch { key, synced, local, have: _, digest: _ } = fetch;
+    let Fetch { key, synced, local, operation, have: _, digest: _ } = fetch;
     let head = Head { scope: Scope::of_local(local), ..head };
     let recovering = core.is_catching_up(head.slot, head.scope);
     let has_subkeys = core.store.is_typed(head.token, key.as_bytes());
-    let fetching =
-        PendingFetch { to: from, head, key, recovering, has_subkeys, synced, memory, clock, entry };
+    let recalled = operation.map(|it| core.recall(it, head.token));
+    let fetching = PendingFetch {
+        to: from,
+        head,
+        key,
+        recovering,
+        has_subkeys,
+        recalled,
+        synced,
+        memory,
+        clock,
+        entry,
+    };
     core.load(wanted, AfterRead::Fetched(fetching));
     None
 }
@@ -130,14 +141,24 @@ pub(in crate::shard) fn send_fetched(
     mut values: Values,
     whole: bool,
 ) {
-    let PendingFetch { to, head, key, recovering, has_subkeys, synced, memory, clock, entry } =
-        fetching;
+    let PendingFetch {
+        to,
+        head,
+        key,
+        recovering,
+        has_subkeys,
+        recalled,
+        synced,
+        memory,
+        clock,
+        entry,
+    } = fetching;
     core.room.fetched_bytes -= memory.map_or(0, |it| it.bytes());
     let message = if whole {
         // The replica may have caught up during the disk read, but this answer holds older data.
         let recovering = recovering || core.is_catching_up(head.slot, head.scope);
         let entry = entry.map(|dot, _| values.remove(&dot));
-        PeerMessage::Fetched(Fetched { recovering, has_subkeys, clock, entry })
+        PeerMessage::Fetched(Fetched { recovering, has_subkeys, clock, entry, recalled })
     } else {
         // The replica declines instead of leaving the value out, which would look like a delete.
         core.report_corrupt(head.slot, &key);

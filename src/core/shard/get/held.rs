@@ -238,8 +238,14 @@ impl Held {
                 replica != view.me && view.is_up(replica) && !holders.contains(&replica);
             if is_wanted && self.pending.insert(replica) {
                 let have = shown.plain.dots().collect();
-                let fetch =
-                    Fetch { key: key.clone(), have, synced: false, local: false, digest: true };
+                let fetch = Fetch {
+                    key: key.clone(),
+                    have,
+                    synced: false,
+                    local: false,
+                    digest: true,
+                    operation: None,
+                };
                 core.send(replica, Head::key(*token, id), PeerMessage::Fetch(fetch));
             }
         }

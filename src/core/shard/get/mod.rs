@@ -397,7 +397,7 @@ impl Gets {
         if !get.pending.remove(&from) {
             return self.waiting.restore(id, get);
         }
-        let Fetched { recovering, has_subkeys, clock, entry } = fetched;
+        let Fetched { recovering, has_subkeys, clock, entry, recalled: _ } = fetched;
         get.met_subkeys |= has_subkeys;
         get.ahead.retain(|(member, _)| *member != from);
         if !clock.is_within(core.store.clock(get.slot())) {

@@ -12,7 +12,7 @@ use ringdove_protocol::ring::steps::Report;
 use ringdove_protocol::ring::{Epoch, MemberNumber, Slot, Token};
 use ringdove_protocol::wire::Response;
 use ringdove_protocol::wire::{
-    AntiEntropyPage, FailureReason, Level, Options, Renew, Request, Write,
+    AntiEntropyPage, FailureReason, Level, Options, Recalled, Renew, Request, Write,
 };
 
 use super::loads::{Load, Values};
@@ -237,6 +237,7 @@ pub(in crate::shard) struct PendingFetch {
     pub(in crate::shard) recovering: bool,
     /// Whether the key had members, increments or a TTL record.
     pub(in crate::shard) has_subkeys: bool,
+    pub(in crate::shard) recalled: Option<Recalled>,
     /// Whether the answer is sent only once its contents are durable.
     pub(in crate::shard) synced: bool,
     /// The memory for the values, if they are large.

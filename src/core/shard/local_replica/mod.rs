@@ -29,6 +29,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Slot, Token};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::types::{Decimal, Subkey, TtlRecord};
+use ringdove_protocol::wire::WriteAttempt;
 
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
@@ -172,9 +173,14 @@ impl Core {
         mut entry: Entry<Body>,
     ) {
         let (after, is_marks) = (entry.values().len(), Subkey::is_marks(key));
-        for (_, body) in entry.values() {
+        for (dot, body) in entry.values() {
             if let Body::New(value) = body {
                 self.observe_value(key, value.meta.stamp);
+                // In a subkey the field has other uses.
+                if value.meta.operation != 0 && !key.is_subkey() {
+                    let attempt = || WriteAttempt::new(*dot, Some(&value.bytes));
+                    self.note_attempt(value.meta.operation, Token::of(key), attempt);
+                }
             }
         }
         // Contexts get the turns of serial operations from the clock. Only the marks need them, and

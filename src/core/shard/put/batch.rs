@@ -4,8 +4,9 @@
 //! Not here: making the batch (`shard::commands`).
 
 use bytes::Bytes;
-use ringdove_protocol::causality::{Delta, DotSet};
+use ringdove_protocol::causality::{Delta, Dot, DotSet};
 use ringdove_protocol::key::Key;
+use ringdove_protocol::ring::Token;
 use ringdove_protocol::wire::{Basis, FailureReason, Level, Options, Put, Ttl, Write, WriteBatch};
 
 use super::plan::{Plan, plan_put};
@@ -98,6 +99,34 @@ impl Puts {
         });
         let batch = Some(Box::new(batch));
         self.execute(core, hints, reply_to, write, Plan { earlier, batch, ..plan });
+    }
+
+    /// Answers a retry once enough replicas have its earlier attempts, which this one has.
+    pub(super) fn confirm(
+        &mut self,
+        core: &mut Core,
+        hints: &mut Hints,
+        reply_to: ReplyTo,
+        Write { put, options, .. }: &Write,
+        attempts: &[Dot],
+    ) {
+        core.metrics.attempts_found += 1;
+        match BatchPlan::of(core, hints, &put.key, (put.level, true), *options, put.timeout_ms) {
+            Ok(BatchPlan(write, plan)) => {
+                let barrier =
+                    WriteBatch::barrier(put.key.clone(), attempts.iter().copied().collect());
+                let plan = Plan {
+                    // It only supplies the dot of the reply.
+                    earlier: Some(Delta::delete(attempts[0], DotSet::EMPTY)),
+                    batch: Some(Box::new(WriteBatch { local: options.local, ..barrier })),
+                    is_repeated: true,
+                    leaves_hints: false,
+                    ..plan
+                };
+                self.execute(core, hints, reply_to, write, plan);
+            }
+            Err(reason) => core.refuse(reply_to, Token::of(&put.key), reason),
+        }
     }
 
     /// Ends an overwrite whose key has subkeys on a replica. It is repeated as a command, which

@@ -69,6 +69,15 @@ pub(super) enum EarlierAttempt {
     Different,
 }
 
+impl EarlierAttempt {
+    pub(super) fn delta(&self) -> Option<&Delta<Value>> {
+        match self {
+            EarlierAttempt::Same(delta) => Some(delta),
+            EarlierAttempt::Nothing | EarlierAttempt::Different => None,
+        }
+    }
+}
+
 impl DedupCache {
     /// The memory of the cached writes, in bytes.
     pub(in crate::shard) fn bytes(&self) -> u64 {

@@ -73,6 +73,7 @@ use plan::{Plan, delete_finds_no_value, plan_put};
 use reconfiguration::retry_replicas;
 use resend::resend_to_late;
 use retries::RetryLookup;
+pub(super) use retries::needs_lookup;
 use routes::Routes;
 use send::{Fanout, replicate, send_hint, send_hints_for_late};
 
@@ -93,6 +94,14 @@ enum AckState {
     Acked,
 }
 
+/// An earlier attempt at a write, which a retry sends again.
+#[derive(Debug)]
+struct Resent {
+    delta: Delta<Value>,
+    /// Whether a majority is known to lack it, so that it may still replace what it has missed.
+    was_never_seen: bool,
+}
+
 /// A write that this shard coordinates on the slow path.
 #[derive(Debug)]
 pub(super) struct PutRequest {
@@ -108,6 +117,8 @@ pub(super) struct PutRequest {
     /// Whether replicas report the values that this write does not cover. True for the first write
     /// of an overwrite.
     overwrites: bool,
+    /// Whether an earlier attempt may have taken effect. Uncovered values may then be newer than it.
+    is_repeated: bool,
     /// Whether a replica does not count that reports rivals (`shard::rivals`).
     minds_rivals: bool,
     /// The uncovered values that the counted replicas have reported, including this one.
@@ -219,15 +230,18 @@ impl Puts {
         }
     }
 
-    /// Makes a new write, or resends `earlier`, the delta of an earlier attempt.
-    pub(super) fn write(
+    /// Makes a new write, or resends an earlier attempt.
+    fn write(
         &mut self,
         core: &mut Core,
         hints: &mut Hints,
         reply_to: ReplyTo,
         mut write: Write,
-        earlier: Option<Delta<Value>>,
+        resent: Option<Resent>,
     ) {
+        core.metrics.attempts_found += u64::from(resent.is_some());
+        let is_repeated =
+            resent.as_ref().is_some_and(|it| !it.was_never_seen) && holds(Rule::RetryOnce);
         let finds_no_value = delete_finds_no_value(core, hints, &write.put);
         let token = Token::of(&write.put.key);
         let slot = token.slot();
@@ -249,9 +263,10 @@ impl Puts {
         };
         // The earlier attempt may carry an actor that has been fenced since. No node accepts such a
         // delta unless it has it already, so the retry gets a new dot instead.
-        let earlier = earlier.filter(taken);
+        let earlier = resent.map(|it| it.delta).filter(taken);
+        let is_repeated = is_repeated && earlier.is_some();
         match plan_put(core, hints, &write, earlier) {
-            Ok(plan) => self.execute(core, hints, reply_to, write, plan),
+            Ok(plan) => self.execute(core, hints, reply_to, write, Plan { is_repeated, ..plan }),
             // These failures advise --available, which such a delete ignores.
             Err(
                 FailureReason::TooFewReplicasForWrite { .. }
@@ -319,10 +334,11 @@ impl Puts {
         core: &mut Core,
         hints: &mut Hints,
         reply_to: ReplyTo,
-        Write { put, ttl, options }: Write,
+        Write { put, ttl, options, .. }: Write,
         plan: Plan,
     ) {
-        let Plan { token, needed, seen, earlier, fell_short, batch, leaves_hints } = plan;
+        let Plan { token, needed, seen, earlier, is_repeated, fell_short, batch, leaves_hints } =
+            plan;
         let leaves_hints = leaves_hints && !is_expiry(reply_to);
         let slot = token.slot();
         // A retry that found the second write of an overwrite resends it as it is. Its siblings may
@@ -353,6 +369,9 @@ impl Puts {
             (None, None) => Delta::delete(core.mint(slot), seen.clone()),
         };
         let dot = delta.dots().next().expect("a write has a dot");
+        if overwrites && delta.deleted.is_some() {
+            core.announce_delete(operation, token, dot);
+        }
         self.dedup_cache.insert(operation, &put.key, &delta, &core.config);
         let view = core.view.clone().expect("admitted only with a ring");
         let replica = view.is_replica(slot);
@@ -393,6 +412,7 @@ impl Puts {
             token,
             operation,
             overwrites,
+            is_repeated,
             minds_rivals: batch.as_ref().is_some_and(|it| it.rival_check != RivalCheck::None),
             uncovered: DotSet::EMPTY,
             checking_uncovered,
@@ -405,8 +425,8 @@ impl Puts {
             to_retry: BTreeSet::new(),
             hedge_at,
             context: match batch {
-                Some(_) => Bytes::new(),
-                None => context_after(core, &put.key, token, &seen, dot),
+                Some(_) if !is_repeated => Bytes::new(),
+                Some(_) | None => context_after(core, &put.key, token, &seen, dot),
             },
             key: put.key,
             delta,
@@ -603,7 +623,9 @@ impl Puts {
         let waits_for_zone = put.options.local && !put.options.available;
         // The second write waits for the full quorum, so that it covers everything that the quorum
         // reports.
-        if has_enough && put.met_subkeys {
+        if has_enough && put.is_repeated && (put.met_subkeys || !put.uncovered.is_empty()) {
+            self.finish(core, id, put, Outcome::Unknown);
+        } else if has_enough && put.met_subkeys {
             self.hand_over(core, id, put);
         } else if has_enough && !put.uncovered.is_empty() {
             self.write_second(core, id, put);

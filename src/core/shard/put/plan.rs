@@ -28,6 +28,8 @@ pub(super) struct Plan {
     pub(super) seen: DotSet,
     /// The delta, if its dots are minted already. That is so for a retry and for renewals.
     pub(super) earlier: Option<Delta<Value>>,
+    /// Whether `earlier` may have taken effect already.
+    pub(super) is_repeated: bool,
     /// Whether the write is short however many nodes acknowledge it.
     pub(super) fell_short: bool,
     /// The deltas of commands, if the write is such a batch. They are applied here already.
@@ -84,7 +86,16 @@ pub(super) fn plan_put(
     }
     // No replica of the zone has taken this write, so the next local read will not find it there.
     let fell_short = !replica && options.local && options.available;
-    Ok(Plan { token, needed, seen, earlier, fell_short, batch: None, leaves_hints: true })
+    Ok(Plan {
+        token,
+        needed,
+        seen,
+        earlier,
+        is_repeated: false,
+        fell_short,
+        batch: None,
+        leaves_hints: true,
+    })
 }
 
 /// Whether a write is a delete without a context, which removes the values that it finds.

@@ -4,11 +4,13 @@
 //! Invariant: a delta is acknowledged only once it is durable here, and a delta that is rejected
 //! changes nothing. Not here: what a delta changes (`local_replica`).
 
-use ringdove_protocol::causality::{Delta, Dot, DotSet, Value};
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Value, ValueRef};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{MemberNumber, Scope, Token};
 use ringdove_protocol::rules::{Rule, holds};
-use ringdove_protocol::wire::{Decline, PeerMessage, RivalCheck, Store, StoreReason, StoreRef};
+use ringdove_protocol::wire::{
+    Decline, PeerMessage, RivalCheck, Store, StoreReason, StoreRef, WriteAttempt,
+};
 
 use super::{check_uncovered, is_simple_delete};
 use crate::shard::core::Core;
@@ -132,6 +134,8 @@ pub(in crate::shard) fn store_fast(
     match value {
         Some(value) => {
             core.observe(value.stamp());
+            let attempt = || WriteAttempt::new(dot, ValueRef::bytes_in(value.as_bytes()));
+            core.note_attempt(value.operation(), token, attempt);
             core.store.stage_value((slot, token, key), found, dot, value);
         }
         None if !is_simple_delete(&found) => return false,

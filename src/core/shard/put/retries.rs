@@ -1,76 +1,236 @@
-//! Retries of a write (the idempotent receiver): a retry resends the delta of the earlier attempt,
-//! with the same dot.
+//! Retries of a write (the idempotent receiver). A retry first asks the replicas for their values of
+//! the key, and for what they remember of its operation ID.
 //!
 //! ```text
-//! put ── its operation ID is in the dedup cache ───▶ resend that delta
-//!   │ it is marked as a retry, and is not in the cache
-//!   ▼
-//! fetch the key's values from all replicas that are up, and load the local values or hints
-//!   ├─ one of them has this operation ID ──────────▶ resend that delta
-//!   └─ none has, or too few answer in time ────────▶ write under a new dot
+//! an earlier attempt is…
+//!   ├─ a live value, or in the dedup cache ────────▶ resend its delta, with the same dot
+//!   ├─ only remembered: a delete, or a value
+//!   │  that is gone ───────────────────────────────▶ write nothing, and wait until enough
+//!   │                                                replicas have its dot
+//!   ├─ unknown to a majority that would remember ──▶ write under a new dot
+//!   └─ older than the memory of a majority ────────▶ Unknown
 //! ```
 //!
-//! Finding the earlier attempt only avoids a sibling. If it is not found, the two attempts become
-//! two values with one operation ID, of which readers are shown one (`Rule::Attempts`). A delete
-//! leaves no value that could be found, and deleting twice is harmless. If an overwrite needed a
-//! second write (`overwrite_round2`), the lookup finds the second one.
+//! An attempt that a majority lacks was neither acknowledged nor shown by a quorum read, so the write
+//! may still take effect now. Any other attempt has had its turn: if it has left values beside it that
+//! an overwrite should replace, these may be newer, and the outcome stays unknown.
 //!
-//! Not here: the cache of recent writes (`dedup_cache`), and the write itself (`put`).
+//! An attempt that only unreachable nodes have is not found. It arrives later as a second value with
+//! the same operation ID, and readers are shown one of them (`Rule::Attempts`).
+//!
+//! Not here: the memory of a replica (`core::attempts`), the cache of deltas (`dedup_cache`), and the
+//! write itself (`put`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ringdove_protocol::causality::{Dot, Value};
-use ringdove_protocol::ring::{MemberNumber, Token};
-use ringdove_protocol::wire::{FailureReason, Fetch, Fetched, PeerMessage, Write};
+use ringdove_protocol::causality::{Delta, Dot, DotSet, Value};
+use ringdove_protocol::ring::{MemberNumber, Scope, Token, View};
+use ringdove_protocol::wire::{
+    Basis, FailureReason, Fetch, Fetched, Level, Options, Outcome, PeerMessage, PutReply, Recalled,
+    Request, Response, StoreReason, UnmetLevel, Write, WriteAttempt, literal,
+};
 
-use super::Puts;
 use super::dedup_cache::EarlierAttempt;
+use super::{Puts, Resent};
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
-use crate::shard::in_flight::continuations::AfterRead;
+use crate::shard::in_flight::continuations::{AfterRead, Ready};
 use crate::shard::in_flight::loads::Values;
+use crate::shard::in_flight::typed::timeout_ms;
 use crate::shard::local_replica::written::{as_written, is_second_write};
+use crate::shard::quorum::zones;
 use crate::shard::replies::{Head, ReplyTo};
+
+/// What is added to the age that a client has stated, for the way from there to the coordinator.
+const TRANSIT_TIME: Duration = Duration::from_secs(1);
+/// How often a lookup checks whether the attempt that it pulls has arrived.
+const PULL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A search among the replicas for an earlier attempt at a write.
 #[derive(Debug)]
 pub(in crate::shard) struct RetryLookup {
     reply_to: ReplyTo,
     write: Write,
+    began: Duration,
     /// When the client stops waiting.
     deadline: Duration,
     /// The replicas that were asked and have not answered yet.
     pending: BTreeSet<MemberNumber>,
+    /// Whether it has waited long enough for all of them, and goes on with any that suffice.
+    is_overdue: bool,
     /// Whether local values are still being read from the disk.
     loading: bool,
+    /// The answers of the replicas, this one included.
+    answers: BTreeMap<MemberNumber, Answer>,
     found: EarlierAttempt,
+    /// The dots of all attempts that anybody knows of.
+    dots: BTreeSet<Dot>,
+    /// The live values of other operations, with what their writers had seen.
+    others: BTreeMap<Dot, DotSet>,
+}
+
+#[derive(Debug)]
+struct Answer {
+    clock: DotSet,
+    is_catching_up: bool,
+    /// Whether the replica would remember the first attempt.
+    reaches_back: bool,
+}
+
+/// What a lookup does next.
+enum Step {
+    /// Wait for more answers, and ask the replicas again that have declined.
+    Ask,
+    /// Fetch an attempt from this replica.
+    Pull(MemberNumber),
+    Write,
+    Resend(Resent),
+    /// Wait until enough replicas have these attempts.
+    Confirm(Vec<Dot>),
+    Unknown,
+    Refuse(FailureReason),
+}
+
+/// Whether a write may have had an earlier attempt that it must not repeat.
+pub(in crate::shard) fn needs_lookup(core: &Core, token: Token, write: &Write) -> bool {
+    let put = &write.put;
+    // A delete with a context removes the same values each time.
+    let is_harmless = put.value.is_none() && put.basis != Basis::Overwrite;
+    // A first attempt that was held up may arrive after its retry. A serial one notices that in its turn.
+    let is_late = || {
+        let attempt = core.attempts.get(put.operation, token);
+        attempt.is_some_and(|it| it.is_of(put.value.as_deref())) && !put.key.is_serial()
+    };
+    put.operation != 0 && !is_harmless && (put.again || is_late())
 }
 
 impl RetryLookup {
+    fn token(&self) -> Token {
+        Token::of(&self.write.put.key)
+    }
+
     /// Looks among these values for one with the operation ID of the retried write.
     fn examine(&mut self, values: impl IntoIterator<Item = (Dot, Value)>) {
         for (dot, value) in values {
+            if value.meta.operation != self.write.put.operation {
+                self.others.insert(dot, value.meta.context);
+                continue;
+            }
+            // The bytes tell a true retry from a client that has reused an operation ID.
+            if Some(&value.bytes) != self.write.put.value.as_ref() {
+                self.note_reuse();
+                continue;
+            }
+            self.dots.insert(dot);
             // If an overwrite wrote twice, the second write is the one to resend. A replica that
             // still has the first must not displace it.
-            let has_last =
-                matches!(&self.found, EarlierAttempt::Same(delta) if is_second_write(delta));
-            if value.meta.operation == self.write.put.operation && !has_last {
-                // The bytes tell a true retry from a client that has reused an operation ID.
-                let same = Some(&value.bytes) == self.write.put.value.as_ref();
-                self.found = if same {
-                    EarlierAttempt::Same(as_written(dot, value))
-                } else {
-                    EarlierAttempt::Different
-                };
+            if !matches!(&self.found, EarlierAttempt::Same(delta) if is_second_write(delta)) {
+                self.found = EarlierAttempt::Same(as_written(dot, value));
             }
+        }
+    }
+
+    fn note_reuse(&mut self) {
+        if matches!(self.found, EarlierAttempt::Nothing) {
+            self.found = EarlierAttempt::Different;
+        }
+    }
+
+    /// Counts a replica's answer. During an upgrade it has no `recalled`, and the write no age.
+    fn count(
+        &mut self,
+        now: Duration,
+        from: MemberNumber,
+        (clock, is_catching_up): (DotSet, bool),
+        recalled: Option<Recalled>,
+    ) {
+        match recalled.and_then(|it| it.attempt) {
+            Some(it) if it.is_of(self.write.put.value.as_deref()) => _ = self.dots.insert(it.dot),
+            Some(_) => self.note_reuse(),
+            None => {}
+        }
+        let reach = Duration::from_millis(recalled.map_or(0, |it| it.reach_ms));
+        let reaches_back = self.write.age_ms.is_none_or(|age| {
+            reach >= Duration::from_millis(age) + TRANSIT_TIME + (now - self.began)
+        });
+        self.answers.insert(from, Answer { clock, is_catching_up, reaches_back });
+    }
+
+    /// Asks the replicas that are up, and have neither answered nor a request to answer.
+    fn ask(&mut self, core: &mut Core, view: &View, id: u64) {
+        let (put, token) = (&self.write.put, self.token());
+        for &replica in view.ring.replica_set(token.slot()) {
+            let is_wanted =
+                replica != view.me && view.is_up(replica) && !self.answers.contains_key(&replica);
+            if is_wanted && self.pending.insert(replica) {
+                // `have` is empty because the operation ID is stored with the bytes of a value.
+                let fetch = Fetch {
+                    operation: core.peers_remember().then_some(put.operation),
+                    ..Fetch::of(put.key.clone())
+                };
+                core.send(replica, Head::key(token, id), PeerMessage::Fetch(fetch));
+            }
+        }
+    }
+
+    fn next_step(&self, core: &mut Core, view: &View) -> Step {
+        let (put, slot) = (&self.write.put, self.token().slot());
+        let replicas = view.ring.replica_set(slot);
+        let majority = zones::needed(view, slot, Level::Quorum, Options::NONE);
+        let count = |is_meant: &dyn Fn(&Answer) -> bool| {
+            replicas.iter().filter_map(|it| self.answers.get(it)).filter(|it| is_meant(it)).count()
+        };
+        let has_attempt = |it: &Answer| self.dots.iter().any(|dot| it.clock.contains(*dot));
+        let was_never_seen = count(&|it| !it.is_catching_up && !has_attempt(it)) >= majority;
+        // Without a majority that is up, such a write is refused anyway.
+        let needs_majority = zones::is_exact(view, slot, put.level, self.write.options)
+            && replicas.iter().filter(|it| view.is_up(**it)).count() >= majority;
+        let (answered, has_time) = (count(&|_| true), core.now.elapsed < self.deadline);
+        match &self.found {
+            // Readers see one value per operation ID, so writing it could hide one of the two.
+            EarlierAttempt::Different => return Step::Refuse(FailureReason::OperationIdReused),
+            _ if needs_majority && answered < majority && has_time => return Step::Ask,
+            _ if needs_majority && answered < majority => {
+                let reason = literal::TooFewAnswers { answered, needed: majority, catching_up: 0 };
+                return Step::Refuse(reason.build().with_unmet_level(UnmetLevel::Write));
+            }
+            // The write of a fenced actor can only be pulled.
+            EarlierAttempt::Same(delta)
+                if !core.is_fenced(slot, &put.key, delta, StoreReason::Write) =>
+            {
+                return Step::Resend(Resent { delta: delta.clone(), was_never_seen });
+            }
+            EarlierAttempt::Same(_) | EarlierAttempt::Nothing => {}
+        }
+        if was_never_seen || !self.answers.values().any(has_attempt) {
+            let can_tell = !needs_majority || count(&|it| it.reaches_back) >= majority;
+            return if can_tell { Step::Write } else { Step::Unknown };
+        }
+        let holder = |dot: Dot| self.answers.iter().find(|(_, it)| it.clock.contains(dot));
+        let applied = Vec::from_iter(self.dots.iter().copied().filter(|it| holder(*it).is_some()));
+        let clock = core.store.clock(slot).clone();
+        if let Some(lacked) = applied.iter().find(|dot| !clock.contains(**dot)) {
+            let source = holder(*lacked).filter(|_| has_time && view.is_replica(slot));
+            return source.map_or(Step::Unknown, |(member, _)| Step::Pull(*member));
+        }
+        // The key may have left the cache during the lookup.
+        let entry = core.allow_blocking(|it| it.local_entry(slot, &put.key));
+        let covered = entry.context(&clock);
+        let is_replaced = |dot: Dot| covered.contains(dot) && entry.dots().all(|it| it != dot);
+        let is_left_over = |(dot, seen): (&Dot, &DotSet)| {
+            !is_replaced(*dot) && !applied.iter().any(|it| seen.contains(*it))
+        };
+        match put.basis == Basis::Overwrite && self.others.iter().any(is_left_over) {
+            true => Step::Unknown,
+            false => Step::Confirm(applied),
         }
     }
 }
 
 impl Puts {
-    /// Coordinates a write, either as a replica of the key or, if no replica is reachable, as a
-    /// fallback that keeps hints.
+    /// Coordinates a write that needs no lookup, or has had it. This node is a replica of the key or,
+    /// if no replica is reachable, a fallback that keeps hints.
     pub(in crate::shard) fn coordinate(
         &mut self,
         core: &mut Core,
@@ -78,87 +238,57 @@ impl Puts {
         reply_to: ReplyTo,
         write: Write,
     ) {
-        let put = &write.put;
-        // Operation ID 0 means that the write has none, so no attempt can match it.
-        let found = if put.operation == 0 {
-            EarlierAttempt::Nothing
-        } else {
-            self.dedup_cache.find(put, core.store.retired())
-        };
-        match found {
-            // The earlier attempt may have had another coordinator, or may have left the cache. The
-            // lookup costs a round trip, so only declared retries pay for it. A delete leaves no
-            // value to find.
-            EarlierAttempt::Nothing if put.again && put.operation != 0 && put.value.is_some() => {
-                self.start_lookup(core, hints, reply_to, write);
+        let resent = match self.dedup_cache.find(&write.put, core.store.retired()) {
+            EarlierAttempt::Same(delta) => Some(Resent { delta, was_never_seen: false }),
+            EarlierAttempt::Different if write.put.again => {
+                let token = Token::of(&write.put.key);
+                return core.refuse(reply_to, token, FailureReason::OperationIdReused);
             }
-            found => self.write_or_repeat(core, hints, reply_to, write, found),
-        }
+            EarlierAttempt::Different | EarlierAttempt::Nothing => None,
+        };
+        self.write(core, hints, reply_to, write, resent);
     }
 
-    /// Resends the earlier attempt if one was found, and otherwise makes a new write.
-    fn write_or_repeat(
+    /// Asks all reachable replicas, and this node's own disk, for earlier attempts at a write.
+    pub(in crate::shard) fn start_lookup(
         &mut self,
         core: &mut Core,
-        hints: &mut Hints,
+        hints: &Hints,
         reply_to: ReplyTo,
         write: Write,
-        found: EarlierAttempt,
     ) {
-        match found {
-            EarlierAttempt::Same(delta) => {
-                core.metrics.attempts_found += 1;
-                self.write(core, hints, reply_to, write, Some(delta));
-            }
-            // The client calls this a retry, but it differs from the first attempt. Readers see one
-            // value per operation ID, so writing it could hide one of the two.
-            EarlierAttempt::Different if write.put.again => {
-                core.refuse(reply_to, Token::of(&write.put.key), FailureReason::OperationIdReused);
-            }
-            EarlierAttempt::Different | EarlierAttempt::Nothing => {
-                self.write(core, hints, reply_to, write, None)
-            }
-        }
-    }
-
-    /// Asks all reachable replicas, and this node's own disk, for the values of the key.
-    fn start_lookup(&mut self, core: &mut Core, hints: &Hints, reply_to: ReplyTo, write: Write) {
         let put = &write.put;
         let view = core.view.clone().expect("admitted only with a ring");
-        let (token, id) = (Token::of(&put.key), core.ids.draw());
-        let others = view.ring.replica_set(token.slot()).iter().copied();
-        let pending: BTreeSet<MemberNumber> =
-            others.filter(|replica| *replica != view.me && view.is_up(*replica)).collect();
-        for replica in &pending {
-            // `have` is empty because the operation ID is stored with the bytes of a value.
-            let fetch = Fetch {
-                key: put.key.clone(),
-                have: Vec::new(),
-                synced: false,
-                local: false,
-                digest: false,
-            };
-            core.send(*replica, Head::key(token, id), PeerMessage::Fetch(fetch));
-        }
-        let here = if view.is_replica(token.slot()) {
-            core.local_entry(token.slot(), &put.key).values().to_vec()
+        let (token, id, now) = (Token::of(&put.key), core.ids.draw(), core.now.elapsed);
+        let (slot, timeout) = (token.slot(), core.config.timeout(put.timeout_ms));
+        let bytes = put.key.as_bytes().len() + put.value.as_ref().map_or(0, |value| value.len());
+        let found = self.dedup_cache.find(put, core.store.retired());
+        let dots = found.delta().into_iter().flat_map(Delta::dots).collect();
+        let mut lookup = RetryLookup {
+            reply_to,
+            write,
+            began: now,
+            deadline: now + timeout,
+            pending: BTreeSet::new(),
+            is_overdue: false,
+            loading: true,
+            answers: BTreeMap::new(),
+            found,
+            dots,
+            others: BTreeMap::new(),
+        };
+        lookup.ask(core, &view, id);
+        let put = &lookup.write.put;
+        let here = if view.is_replica(slot) {
+            let values = core.local_entry(slot, &put.key).values().to_vec();
+            let copy = (core.store.clock(slot).clone(), core.is_catching_up(slot, Scope::Cluster));
+            lookup.count(now, view.me, copy, Some(core.recall(put.operation, token)));
+            values
         } else {
             hints.joined(core, &put.key).values
         };
-        let timeout = core.config.timeout(put.timeout_ms);
-        let bytes = put.key.as_bytes().len() + put.value.as_ref().map_or(0, |value| value.len());
-        let deadline = core.now.elapsed + timeout;
-        let lookup = RetryLookup {
-            reply_to,
-            write,
-            deadline,
-            pending,
-            loading: true,
-            found: EarlierAttempt::Nothing,
-        };
-        // A missed attempt does no harm, so the lookup may use only a part of the timeout. The rest
-        // is left for the write.
-        let wake = core.now.elapsed + timeout / core.config.hedge_divisor;
+        // Only a majority's answers are worth more than a part of the timeout.
+        let wake = now + timeout / core.config.hedge_divisor;
         self.retry_lookups.insert(id, wake, bytes as u64, lookup);
         core.load(here, AfterRead::RetryLookup(id));
     }
@@ -185,13 +315,13 @@ impl Puts {
         id: u64,
         mut lookup: RetryLookup,
         from: MemberNumber,
-        fetched: Fetched,
+        Fetched { entry, clock, recovering, recalled, .. }: Fetched,
     ) {
-        if lookup.pending.remove(&from) {
-            let mut values = Vec::new();
-            fetched.entry.map(|dot, value| values.extend(value.map(|value| (dot, value))));
-            lookup.examine(values);
-        }
+        lookup.pending.remove(&from);
+        let mut values = Vec::new();
+        entry.map(|dot, value| values.extend(value.map(|value| (dot, value))));
+        lookup.examine(values);
+        lookup.count(core.now.elapsed, from, (clock, recovering), recalled);
         self.advance_lookup(core, hints, id, lookup);
     }
 
@@ -208,29 +338,97 @@ impl Puts {
         self.advance_lookup(core, hints, id, lookup);
     }
 
-    /// Finishes a lookup if no answer is outstanding, and otherwise lets it wait.
-    fn advance_lookup(&mut self, core: &mut Core, hints: &mut Hints, id: u64, lookup: RetryLookup) {
-        if lookup.pending.is_empty() && !lookup.loading {
-            self.finish_lookup(core, hints, id, lookup);
-        } else {
-            self.retry_lookups.restore(id, lookup);
-        }
-    }
-
-    /// Ends a lookup, because all replicas have answered or its time is up, and starts the write.
-    pub(in crate::shard) fn finish_lookup(
+    /// Goes on with the answers that have come, or asks again for those that are needed.
+    pub(in crate::shard) fn on_lookup_timer(
         &mut self,
         core: &mut Core,
         hints: &mut Hints,
         id: u64,
         lookup: RetryLookup,
     ) {
+        if let Some(mut lookup) = self.take_step(core, hints, id, lookup) {
+            let view = core.view.clone().expect("admitted only with a ring");
+            lookup.ask(core, &view, id);
+            lookup.is_overdue = true;
+            self.retry_lookups.restore(id, lookup);
+        }
+    }
+
+    /// Takes the next step of a lookup if no answer is outstanding, and otherwise lets it wait.
+    fn advance_lookup(&mut self, core: &mut Core, hints: &mut Hints, id: u64, lookup: RetryLookup) {
+        if !lookup.is_overdue && (!lookup.pending.is_empty() || lookup.loading) {
+            self.retry_lookups.restore(id, lookup);
+        } else if let Some(lookup) = self.take_step(core, hints, id, lookup) {
+            self.retry_lookups.restore(id, lookup);
+        }
+    }
+
+    /// Ends a lookup, or sets its timer and returns it.
+    fn take_step(
+        &mut self,
+        core: &mut Core,
+        hints: &mut Hints,
+        id: u64,
+        mut lookup: RetryLookup,
+    ) -> Option<RetryLookup> {
+        let view = core.view.clone().expect("admitted only with a ring");
+        let (token, now) = (lookup.token(), core.now.elapsed);
+        let step = lookup.next_step(core, &view);
+        let pause = match step {
+            Step::Ask => core.config.replica_set_retry,
+            Step::Pull(source) => {
+                core.ready.push_back(Ready::Pull(token.slot(), source));
+                PULL_INTERVAL
+            }
+            _ => Duration::ZERO,
+        };
+        if !pause.is_zero() {
+            self.retry_lookups.rearm(id, lookup.deadline.min(now + pause));
+            return Some(lookup);
+        }
         self.retry_lookups.remove(id);
-        let RetryLookup { reply_to, mut write, deadline, found, .. } = lookup;
-        // The lookup has used some of the client's time. The write gets at least 1 ms, because 0
-        // would select the default timeout.
-        let left = deadline.saturating_sub(core.now.elapsed).as_millis();
-        write.put.timeout_ms = u32::try_from(left).unwrap_or(u32::MAX).max(1);
-        self.write_or_repeat(core, hints, reply_to, write, found);
+        lookup.write.put.timeout_ms = timeout_ms(now, lookup.deadline);
+        self.end_lookup(core, hints, &view, lookup, step);
+        None
+    }
+
+    fn end_lookup(
+        &mut self,
+        core: &mut Core,
+        hints: &mut Hints,
+        view: &View,
+        lookup: RetryLookup,
+        step: Step,
+    ) {
+        let token = lookup.token();
+        let RetryLookup { reply_to, mut write, .. } = lookup;
+        let (operation, is_serial) = (write.put.operation, write.put.key.is_serial());
+        let found = match step {
+            Step::Ask | Step::Pull(_) => unreachable!("such a lookup goes on"),
+            Step::Refuse(reason) => return core.refuse(reply_to, token, reason),
+            Step::Unknown => {
+                core.metrics.unknowns += 1;
+                let needed = zones::needed(view, token.slot(), write.put.level, write.options);
+                let reply = PutReply::without_write(Outcome::Unknown, needed as u8, needed as u8);
+                return core.reply(reply_to, token, Response::PutReply(reply));
+            }
+            Step::Resend(resent) if is_serial => resent.delta.dots().next(),
+            Step::Resend(resent) => return self.write(core, hints, reply_to, write, Some(resent)),
+            Step::Confirm(dots) if is_serial => dots.first().copied(),
+            Step::Confirm(dots) => return self.confirm(core, hints, reply_to, &write, &dots),
+            Step::Write => None,
+        };
+        // A serial write looks into this memory in its turn, which also confirms what it finds.
+        match found.map(|dot| WriteAttempt::new(dot, write.put.value.as_deref())) {
+            Some(attempt) => core.note_attempt(operation, token, || attempt),
+            None if is_serial => {}
+            None => core.attempts.forget(operation, token),
+        }
+        (write.put.again, write.age_ms) = (false, None);
+        if view.is_replica(token.slot()) || is_serial {
+            core.ready.push_back(Ready::Coordinate(reply_to, Box::new(Request::Put(write))));
+        } else {
+            self.coordinate(core, hints, reply_to, write);
+        }
     }
 }

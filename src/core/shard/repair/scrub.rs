@@ -214,8 +214,14 @@ impl Scrub {
                 let have = entry.dots().filter(|dot| !repair.corrupt.contains_key(dot)).collect();
                 // A former replica acts on a delete in the answer, so that delete must be durable.
                 let synced = !core.view.as_ref().is_some_and(|view| view.is_replica(repair.slot));
-                let fetch =
-                    Fetch { key: repair.key.clone(), have, synced, local: false, digest: false };
+                let fetch = Fetch {
+                    key: repair.key.clone(),
+                    have,
+                    synced,
+                    local: false,
+                    digest: false,
+                    operation: None,
+                };
                 core.send(replica, Head::key(token, id), PeerMessage::Fetch(fetch));
                 repair.asked = replica;
                 self.repairs.rearm(id, core.now.elapsed + core.config.ask_timeout);

@@ -11,7 +11,7 @@
 //!         [zones=a,a,b,…] [step=N [write=N]] [transaction=N]
 //!         [coordinator=any]        every bucket has this policy: the replica that is asked coordinates
 //!         [history=MS]             the bucket keeps history
-//! put n1 k v [level=L] [strict] [seen=NAME | overwrite] [op=N] [again] [ttl=MS] [as=NAME]
+//! put n1 k v [level=L] [strict] [seen=NAME | overwrite] [op=N] [again] [age=MS] [ttl=MS] [as=NAME]
 //!         [routed]                 as a Redis client sends it
 //! delete n1 k …                    takes the options of put
 //! renew n1 k [ttl=MS] [nx] [xx] [gt] [lt] [level=L] [read=L] [strict] [only=NAME]
@@ -214,6 +214,7 @@ impl ScriptRunner {
     fn put(&mut self, args: &Args, value: Option<Bytes>) -> Result<(), Box<dyn Error>> {
         let put = self.put_of(args, value)?;
         let write = Write::from(put).with_ttl(args.number("ttl")?.map(Ttl::of_ms));
+        let write = Write { age_ms: args.number("age")?, ..write };
         self.request(args, Token::of(&write.put.key), Request::Put(write))
     }
 

@@ -175,12 +175,16 @@ fn describe_peer_message(message: &PeerMessage) -> String {
             format!("Stored beside {}", set(uncovered))
         }
         PeerMessage::Kept => "Kept".into(),
+        PeerMessage::Remember(it) => {
+            format!("Remember op={} {}", it.operation, dot(it.attempt.dot))
+        }
         PeerMessage::Declined(why) => format!("Declined ({why:?})"),
         PeerMessage::Fetch(fetch) => {
             let synced = if fetch.synced { " synced" } else { "" };
             let have = list(fetch.have.iter().map(|at| dot(*at)));
             let digest = if fetch.digest { " digest" } else { "" };
-            format!("Fetch {} have={have}{synced}{digest}", fetch.key)
+            let operation = fetch.operation.map(|it| format!(" op={it}")).unwrap_or_default();
+            format!("Fetch {} have={have}{synced}{digest}{operation}", fetch.key)
         }
         PeerMessage::Fetched(fetched) => {
             let values = fetched.entry.values().iter().map(|(at, value)| match value {
@@ -188,7 +192,10 @@ fn describe_peer_message(message: &PeerMessage) -> String {
                 None => dot(*at),
             });
             let values = values.chain(renewals(fetched.entry.renewals()));
-            format!("Fetched {} clock={}", list(values), set(&fetched.clock))
+            let attempt = fetched.recalled.and_then(|it| it.attempt);
+            let attempt =
+                attempt.map(|it| format!(" remembers {}", dot(it.dot))).unwrap_or_default();
+            format!("Fetched {} clock={}{attempt}", list(values), set(&fetched.clock))
         }
         PeerMessage::Summary(summary) => {
             format!("Summary of {} partitions", summary.partitions.len())

@@ -6,7 +6,8 @@ use crate::causality::DotSet;
 use crate::fields::{Malformed, WriteFields};
 use crate::ring::MemberNumber;
 use crate::wire::{
-    Decline, FLAG_DIGEST, FLAG_LOCAL, FLAG_OVERWRITES, Fetch, Fetched, KeepHint, Store, StoreReason,
+    Decline, FLAG_DIGEST, FLAG_LOCAL, FLAG_OVERWRITES, Fetch, Fetched, KeepHint, Recalled, Store,
+    StoreReason, WriteAttempt,
 };
 
 /// The flags of a [`Fetched`].
@@ -146,13 +147,16 @@ impl Body for Fetch {
         out.put_key(&self.key);
         out.put_dots(&self.have);
         out.put_flag(self.synced);
+        self.operation.into_iter().for_each(|it| out.put_u128_le(it));
     }
 
     fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
         let key = fields.key()?;
         let have = fields.dots()?;
         let synced = fields.flag()?;
-        Ok(Fetch { key, have, synced, local: false, digest: false })
+        let has_more = !fields.reader.rest().is_empty();
+        let operation = has_more.then(|| fields.reader.u128_le()).transpose()?;
+        Ok(Fetch { have, synced, operation, ..Fetch::of(key) })
     }
 }
 
@@ -161,11 +165,21 @@ impl Body for Fetch {
 /// | recovering | flag |
 /// | clock | set |
 /// | entry | entry, with values or none |
+/// | reach_ms | varint, only if an operation was named |
+/// | attempt | with that: flag, then a dot and a u32 where it is 1 |
 impl Body for Fetched {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_byte(flag(RECOVERING, self.recovering) | flag(HAS_SUBKEYS, self.has_subkeys));
         self.clock.encode(out);
         out.put_entry(&self.entry);
+        if let Some(Recalled { attempt, reach_ms }) = self.recalled {
+            out.put_varint(reach_ms);
+            out.put_flag(attempt.is_some());
+            if let Some(WriteAttempt { dot, checksum }) = attempt {
+                out.put_dot(dot);
+                out.put_u32_le(checksum);
+            }
+        }
     }
 
     fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
@@ -176,6 +190,17 @@ impl Body for Fetched {
         let (recovering, has_subkeys) = (flags & RECOVERING != 0, flags & HAS_SUBKEYS != 0);
         let clock = fields.set()?;
         let entry = fields.entry()?;
-        Ok(Fetched { recovering, has_subkeys, clock, entry })
+        let mut recalled = None;
+        if !fields.reader.rest().is_empty() {
+            let reach_ms = fields.reader.varint()?;
+            let attempt = match fields.flag()? {
+                true => {
+                    Some(WriteAttempt { dot: fields.dot()?, checksum: fields.reader.u32_le()? })
+                }
+                false => None,
+            };
+            recalled = Some(Recalled { attempt, reach_ms });
+        }
+        Ok(Fetched { recovering, has_subkeys, clock, entry, recalled })
     }
 }

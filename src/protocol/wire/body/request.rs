@@ -17,13 +17,14 @@ const HAS_CONTEXT: u8 = 8;
 const AGAIN: u8 = 16;
 pub(in crate::wire) const HAS_TTL: u8 = 32;
 pub(in crate::wire) const HAS_DEADLINE: u8 = 64;
+const HAS_AGE: u8 = 128;
 
 const CONFLICTING_OPTIONS: Malformed = Malformed("options of a put that do not go together");
 
 /// | field | form |
 /// |---|---|
 /// | level | form u8: 0 one, 1 quorum, 2 all, 3 a number; then the number u8, else 0 |
-/// | options | u8: 1 strict, 2 has a value, 4 overwrite, 8 has a context, 16 retry, 32, 64 |
+/// | options | u8: 1 strict, 2 has a value, 4 overwrite, 8 has a context, 16 retry, 32, 64, 128 |
 /// | timeout_ms | u32 |
 /// | operation | u128 |
 /// | writer | byte string, UTF-8, as long as [`Write::check`] allows |
@@ -31,6 +32,7 @@ const CONFLICTING_OPTIONS: Malformed = Malformed("options of a put that do not g
 /// | context | byte string, only with option 8 |
 /// | TTL | varint, milliseconds, only with option 32 |
 /// | deadline | varint, milliseconds since 1970, only with options 32 and 64 |
+/// | age | varint, milliseconds, only with option 128 |
 /// | value | the rest, only with option 2 |
 ///
 /// A put without a value deletes, and one with neither option 4 nor 8 is blind. `forwarded` and
@@ -46,7 +48,7 @@ impl Body for Write {
     }
 
     fn put(&self, out: &mut Vec<u8>) {
-        put_write(&self.put, self.ttl, out);
+        put_write(self, out);
     }
 
     fn take(fields: &mut BodyReader<'_>) -> Result<Self, Malformed> {
@@ -56,7 +58,7 @@ impl Body for Write {
         let operation = fields.reader.u128_le()?;
         let writer = fields.reader.text()?;
         let key = fields.client_key()?;
-        let basis = match options & !(STRICT | HAS_VALUE | AGAIN | HAS_TTL | HAS_DEADLINE) {
+        let basis = match options & (OVERWRITE | HAS_CONTEXT) {
             0 => Basis::Blind,
             OVERWRITE => Basis::Overwrite,
             HAS_CONTEXT => Basis::Context(fields.copied_byte_string()?),
@@ -67,6 +69,11 @@ impl Body for Write {
             return Err(Malformed("a writer's name is longer than 256 bytes"));
         }
         let writer = writer.to_owned();
+        let age_ms = match options & (AGAIN | HAS_AGE) {
+            0 | AGAIN => None,
+            HAS_AGE => return Err(CONFLICTING_OPTIONS),
+            _ => Some(fields.reader.varint()?),
+        };
         let value = if options & HAS_VALUE != 0 { Some(fields.rest()) } else { None };
         let (strict, again) = (options & STRICT != 0, options & AGAIN != 0);
         let forwarded = false;
@@ -82,11 +89,12 @@ impl Body for Write {
             timeout_ms,
             forwarded,
         };
-        Ok(Write::from(put).with_ttl(ttl))
+        Ok(Write { age_ms, ..Write::from(put).with_ttl(ttl) })
     }
 }
 
-fn put_write(put: &Put, ttl: Option<Ttl>, out: &mut Vec<u8>) {
+fn put_write(&Write { ref put, ttl, age_ms, options: _ }: &Write, out: &mut Vec<u8>) {
+    let age_ms = age_ms.filter(|_| put.again);
     let context = match &put.basis {
         Basis::Blind | Basis::Overwrite => None,
         Basis::Context(token) => Some(token),
@@ -97,6 +105,7 @@ fn put_write(put: &Put, ttl: Option<Ttl>, out: &mut Vec<u8>) {
         | option(OVERWRITE, put.basis == Basis::Overwrite)
         | option(HAS_CONTEXT, context.is_some())
         | option(AGAIN, put.again)
+        | option(HAS_AGE, age_ms.is_some())
         | option(HAS_TTL, ttl.is_some())
         | option(HAS_DEADLINE, ttl.is_some_and(|ttl| ttl.deadline.is_some()));
     out.put_level(put.level);
@@ -112,6 +121,7 @@ fn put_write(put: &Put, ttl: Option<Ttl>, out: &mut Vec<u8>) {
         out.put_varint(ms);
         deadline.into_iter().for_each(|at| out.put_varint(at));
     }
+    age_ms.into_iter().for_each(|it| out.put_varint(it));
     if let Some(value) = &put.value {
         out.extend_from_slice(value);
     }

@@ -63,7 +63,14 @@ impl LaneCheck {
     /// The frames to send.
     pub fn frames(self, epoch: Epoch) -> impl Iterator<Item = Frame<Payload>> {
         let LaneCheck { key, token, request } = self;
-        let fetch = Fetch { key, have: Vec::new(), synced: false, local: false, digest: false };
+        let fetch = Fetch {
+            key,
+            have: Vec::new(),
+            synced: false,
+            local: false,
+            digest: false,
+            operation: None,
+        };
         std::iter::repeat_n(fetch, REQUESTS).map(move |fetch| {
             let message = PeerMessage::Fetch(fetch).into();
             Frame { slot: token.slot(), epoch, request, token, message }

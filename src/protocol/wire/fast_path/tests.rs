@@ -61,6 +61,7 @@ fn frames() -> Vec<Vec<u8>> {
             synced: false,
             local: false,
             digest: false,
+            operation: None,
         })
         .into(),
         PeerMessage::Fetch(Fetch {
@@ -69,10 +70,17 @@ fn frames() -> Vec<Vec<u8>> {
             synced: false,
             local: false,
             digest: false,
+            operation: None,
         })
         .into(),
-        PeerMessage::Fetched(Fetched { recovering: false, has_subkeys: false, clock, entry })
-            .into(),
+        PeerMessage::Fetched(Fetched {
+            recovering: false,
+            has_subkeys: false,
+            clock,
+            entry,
+            recalled: None,
+        })
+        .into(),
     ];
     let token = Token::of(&key);
     let frame = |message| {

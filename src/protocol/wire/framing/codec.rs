@@ -117,7 +117,7 @@ messages! {
     PeerMessage {
         fixed: Store KeepHint StoredBeside Declined Fetch Fetched ClocksWanted Clocks ClosingWanted
             Closing Ask Page Inspect Inspected Counted Listed;
-        packed: Summary SlotHashes Count List;
+        packed: Remember Summary SlotHashes Count List;
     }
     empty: Stored Kept
 }

@@ -167,6 +167,8 @@ kinds! {
     CommandBatch = 45, Lane, Brings, 0;
     /// Replies to such commands.
     ReplyBatch = 46, Lane, Answers, 0;
+    /// The operation ID of a delete. It has no answer.
+    Remember = 47, Lane, Asks, 0;
 
     /// Starts a round of anti-entropy with the fingerprints of partitions.
     Summary = 48, Lane, Asks, 0;

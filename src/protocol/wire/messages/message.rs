@@ -143,6 +143,13 @@ pub struct PutReply {
 }
 
 impl PutReply {
+    /// A reply that names no write, with the replicas that have confirmed it and that had to.
+    #[doc(hidden)]
+    pub fn without_write(outcome: Outcome, owners: u8, needed: u8) -> Self {
+        let (dot, context) = (None, Bytes::new());
+        PutReply { outcome, dot, context, owners, fallbacks: 0, needed, siblings: 0 }
+    }
+
     /// Whether the write succeeded below its level, which only an
     /// [available](crate::wire::Options::available) one does. It is on at least one disk. The numbers of
     /// such a reply leave out the nodes that do not count for the level.
@@ -158,6 +165,9 @@ impl PutReply {
                 "{} of {} required replicas confirmed the write in time",
                 self.owners, self.needed
             )
+        } else if self.dot.is_none() {
+            "the replicas cannot tell whether an earlier attempt took effect, so this one wrote nothing"
+                .to_owned()
         } else {
             // For example, an overwrite or a delete has not replaced all older values yet.
             "enough replicas confirmed the write, but it was not completed in time".to_owned()

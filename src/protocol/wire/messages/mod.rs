@@ -1,6 +1,7 @@
 //! What frames carry. `message` lists the messages of the data plane, `payload` sorts them by direction,
 //! and `table` states the properties of each kind. The other modules are what only members send each other.
 
+pub(super) mod attempt;
 pub(super) mod batch;
 pub(super) mod copy;
 pub(super) mod journal;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::causality::{Delta, Dot, DotSet, Entry, Meta, Value};
 use crate::key::Key;
 use crate::ring::{MemberNumber, Slot};
-use crate::wire::{CopyProgress, List, Listed};
+use crate::wire::{CopyProgress, List, Listed, Recalled, Remember};
 
 /// A message from one member to another.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +35,8 @@ pub enum PeerMessage {
     /// The fallback has made the hint durable, and keeps it until its replica has it. A hint does
     /// not count as a copy.
     Kept,
+    /// The operation ID of a delete. It has no answer.
+    Remember(Remember),
 
     /// Starts a round of anti-entropy with the fingerprints of the partitions that both nodes hold.
     Summary(Summary),
@@ -146,6 +148,15 @@ pub struct Fetch {
     /// Whether large values are listed without their bytes, because the requester is in another
     /// zone and can probably get them nearby.
     pub digest: bool,
+    /// The operation ID of a retry, if the replica is to say what it remembers of that.
+    pub operation: Option<u128>,
+}
+
+impl Fetch {
+    /// Asks for all values of a key, and nothing else.
+    pub fn of(key: Key) -> Self {
+        Fetch { key, have: Vec::new(), synced: false, local: false, digest: false, operation: None }
+    }
 }
 
 /// A replica's copy of a key, with the slot's clock. A dot that the clock covers and the entry
@@ -161,6 +172,8 @@ pub struct Fetched {
     pub clock: DotSet,
     /// The entry. A value that the requester has is `None`, and renewals that it has are left out.
     pub entry: Entry<Option<Value>>,
+    /// The answer to [`Fetch::operation`].
+    pub recalled: Option<Recalled>,
 }
 
 /// Fingerprints of the clocks of partitions that two replicas share.

@@ -17,7 +17,13 @@ impl Resolve for PeerMessage {
             PeerMessage::Store(store) => store.delta.resolve(dead),
             PeerMessage::KeepHint(hint) => hint.delta.resolve(dead),
             PeerMessage::StoredBeside(uncovered) => uncovered.resolve(dead),
-            PeerMessage::Fetched(Fetched { clock, entry, recovering: _, has_subkeys: _ }) => {
+            PeerMessage::Fetched(Fetched {
+                clock,
+                entry,
+                recovering: _,
+                has_subkeys: _,
+                recalled: _,
+            }) => {
                 clock.resolve(dead)?;
                 entry.resolve(dead)
             }
@@ -36,6 +42,7 @@ impl Resolve for PeerMessage {
             // These messages have no dot sets.
             PeerMessage::Stored
             | PeerMessage::Kept
+            | PeerMessage::Remember(_)
             | PeerMessage::Declined(_)
             | PeerMessage::Fetch(_)
             | PeerMessage::Summary(_)

@@ -408,6 +408,7 @@ impl HeaderSpec {
             | Kind::Fetch
             | Kind::Fetched
             | Kind::Kept
+            | Kind::Remember
             | Kind::StoredBeside
             | Kind::Relay
             | Kind::Relayed
@@ -636,6 +637,7 @@ impl PeerMessage {
             PeerMessage::Stored
             | PeerMessage::StoredBeside(_)
             | PeerMessage::Kept
+            | PeerMessage::Remember(_)
             | PeerMessage::Declined(_)
             | PeerMessage::Inspected(_)
             | PeerMessage::Count(_)

@@ -130,7 +130,7 @@ impl Options {
 impl Write {
     /// Fills in what the write leaves to its bucket's policy.
     pub fn apply_policy(&mut self, policy: &BucketPolicy) {
-        let Write { put, ttl, options } = self;
+        let Write { put, ttl, options, .. } = self;
         if options.adopt(policy) {
             (put.level, put.strict) = (policy.write_level, put.strict || policy.strict);
         }

@@ -17,6 +17,8 @@ pub struct Write {
     pub ttl: Option<Ttl>,
     /// How the level is met.
     pub options: Options,
+    /// For a retry: how many milliseconds ago the first attempt was sent, if the client knows that.
+    pub age_ms: Option<u64>,
 }
 
 /// The TTL of a write.
@@ -90,7 +92,7 @@ impl Write {
 impl From<Put> for Write {
     /// A write without a TTL and without options.
     fn from(put: Put) -> Self {
-        Write { put, ttl: None, options: Options::NONE }
+        Write { put, ttl: None, options: Options::NONE, age_ms: None }
     }
 }
 

@@ -11,6 +11,7 @@ mod serial;
 mod types;
 mod watches;
 
+use ringdove_protocol::causality::{Actor, Dot};
 use ringdove_protocol::ring::{ClusterId, MemberNumber, NodeId, Token};
 use ringdove_protocol::wire::*;
 
@@ -94,6 +95,13 @@ pub fn sample(kind: Kind) -> Sample {
             spoken: Spoken::of(framed(Payload::Time(ringdove_protocol::wire::Time(
                 1_700_000_000_000,
             )))),
+            fields: Vec::new(),
+        },
+        Kind::Remember => Sample {
+            spoken: Spoken::of(framed(Payload::Peer(PeerMessage::Remember(Remember {
+                operation: 7,
+                attempt: WriteAttempt::new(Dot::new(Actor::new(1, 2), 3), None),
+            })))),
             fields: Vec::new(),
         },
         Kind::WriteBatch => write_batch(None),

@@ -222,7 +222,8 @@ pub fn with_types() -> Vec<(&'static str, Sample)> {
     let operation = Operation::new(key(), Action::Commands(commands)).with_timeout_ms(5_000);
     let spoken = Spoken::of(framed(Request::Operation(operation)));
     let clock = set(&[dot(1, 1)]);
-    let fetched = Fetched { recovering: false, has_subkeys: true, clock, entry: entry() };
+    let fetched =
+        Fetched { recovering: false, has_subkeys: true, clock, entry: entry(), recalled: None };
     let fields = [("flags: has subkeys", 1), ("clock", SET), ("entry", ENTRY)];
     let mut samples = vec![
         ("commands", Sample { spoken, fields: Vec::new() }),

@@ -94,21 +94,29 @@ export class Cluster {
     if (node !== undefined && node === this.#nodes[0]) this.#nodes = [...this.#nodes.slice(1), node];
   }
 
-  /** Repeats a call until a node serves it. A 404 of a key is an answer like any other. */
-  async send(call: Call, options: Options, mayBeWritten = false): Promise<Answer> {
+  /**
+   * Repeats a call until a node serves it. A 404 of a key is an answer like any other. `inDoubtSince` is when the
+   * first attempt was sent that may have written.
+   */
+  async send(call: Call, options: Options, inDoubtSince?: number): Promise<Answer> {
     const deadline = performance.now() + (options.retryForMs ?? this.#options.retryForMs ?? 30_000);
     const isWrite = call.method === 'PUT' || call.method === 'DELETE';
-    const retry = async () => void (await this.send(call, options, true));
+    const retry = async () => void (await this.send(call, options, inDoubtSince));
     const failures = new Map<string, Failure>();
     for (let pauseMs = 20; ; ) {
       const node = this.#nodes[0] as string;
+      const sentAt = performance.now();
+      if (inDoubtSince !== undefined) {
+        call = { ...call, headers: { ...call.headers, 'idempotency-age-ms': String(Math.round(sentAt - inDoubtSince)) } };
+      }
       const result = await this.#attempt(node, call, options.signal);
       if (!('kind' in result)) {
         this.#headers[CLUSTER] ??= result.headers.get(CLUSTER) as string;
         await this.#discover(node);
         return result;
       }
-      mayBeWritten ||= isWrite && result.kind === 'unknown';
+      if (isWrite && result.kind === 'unknown') inDoubtSince ??= sentAt;
+      const mayBeWritten = inDoubtSince !== undefined;
       if (result.kind === 'refused') {
         if (!mayBeWritten) throw new RefusedError(result.message, result.code);
         throw new UnknownOutcomeError(`the write may have happened, and its retry was refused: ${result.message}`, result.code, retry);

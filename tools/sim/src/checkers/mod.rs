@@ -10,6 +10,7 @@
 //! - [`antichain`]: siblings are concurrent.
 //! - [`regular`]: a read whose quorum overlaps a write's shows that write, or what replaced it.
 //! - [`monotonic`]: a quorum read never returns an older state than an earlier one.
+//! - [`again`]: a retry writes nothing new if its first attempt had succeeded on a quorum.
 //! - [`session`]: a read with a floor shows what the floor covers, or what replaced it.
 //! - [`expired`]: a value with a TTL is gone in the end, and no read shows it once the
 //!   coordinator's clock has passed its deadline.
@@ -32,6 +33,7 @@
 //! Invariant: a checker knows the clients' history and the final state, but not the rules of the
 //! protocol, so that a wrong rule cannot excuse itself.
 
+mod again;
 mod antichain;
 pub(crate) mod commands;
 mod convergence;
@@ -167,6 +169,7 @@ pub(crate) fn check_all(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Vio
     found.extend(antichain::check(evidence));
     found.extend(regular::check(evidence, counts));
     found.extend(monotonic::check(evidence, counts));
+    found.extend(again::check(evidence, counts));
     found.extend(session::check(evidence, counts));
     found.extend(residue::check(evidence, counts));
     found.extend(expired::check(evidence, counts));

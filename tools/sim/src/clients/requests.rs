@@ -71,7 +71,11 @@ impl Clients {
         op.tries += 1;
         let node = op.node;
         let (history, healed) = (&cluster.history, cluster.healed);
-        let (frame, timeout) = self.request(history, id, &cluster.nodes, healed);
+        let (mut frame, timeout) = self.request(history, id, &cluster.nodes, healed);
+        if let wire::Request::Put(write) = &mut frame.message {
+            let age = cluster.now - history.op(id).invoked;
+            write.age_ms = write.put.again.then_some(age.as_millis() as u64);
+        }
         let request = frame.request;
         cluster.trace.line(cluster.now, || format!("invoke {}", cluster.history.describe(id)));
         let Some(process) = &cluster.nodes[node].process else {
@@ -173,6 +177,9 @@ impl Clients {
         request: u64,
         frame: Frame<Response>,
     ) {
+        if self.waiting.contains_key(&request) && drops_reply(cluster, op, &frame.message) {
+            return;
+        }
         let Some(waiting) = self.waiting.remove(&request) else { return };
         cluster.history.op_mut(op).zone = levels::zone_of(cluster, cluster.history.op(op));
         // A ring that no longer counts by zone may have been decided while the answer travelled.
@@ -213,6 +220,7 @@ impl Clients {
         let slot = cluster.history.keys[key].slot;
         if let Some(dot) = reply.dot {
             cluster.observer.minted(&mut cluster.history, slot, dot, id);
+            cluster.history.op_mut(id).reply_dot = Some(dot);
         }
         if !reply.context.is_empty() {
             let op = cluster.history.op(id);
@@ -344,6 +352,28 @@ impl Clients {
         let wait = self.think();
         cluster.schedule_in(wait, SimEvent::Act { session });
     }
+}
+
+/// Drops the replies to some writes that have succeeded on a quorum. Their clients give up a while later,
+/// and may retry what others have replaced since.
+fn drops_reply(cluster: &mut Cluster, id: OpId, response: &Response) -> bool {
+    let op = cluster.history.op(id);
+    let Response::PutReply(PutReply { outcome: wire::Outcome::Ok, dot: Some(dot), .. }) = response
+    else {
+        return false;
+    };
+    let is_exact = matches!(op.level, Level::Quorum | Level::All)
+        && !op.options.is_local_or_available()
+        && !op.by_policy;
+    let is_dropped =
+        op.is_write() && op.tries == 1 && is_exact && id.0 % 16 == 11 && !cluster.healed;
+    if is_dropped {
+        let slot = cluster.history.keys[op.key].slot;
+        cluster.observer.minted(&mut cluster.history, slot, *dot, id);
+        let op = cluster.history.op_mut(id);
+        op.dots_when_done = op.dots.clone();
+    }
+    is_dropped
 }
 
 /// Checks that a replica which coordinates a read shows no value that had expired, by its own

@@ -141,7 +141,9 @@ impl Cluster {
         for op in &mut self.history.ops {
             let slot = self.history.keys[op.key].slot;
             let gone = |dot: &Dot| is_meant(slot, *dot) && !durable.contains(&(slot, *dot));
-            if !op.excused && !op.dots.is_empty() && op.dots.iter().all(gone) {
+            // The marker in a key's history may outlast its write, but has no value to bring back.
+            let is_lost = |dot: &Dot| gone(dot) || self.observer.is_version(slot, *dot);
+            if !op.excused && op.dots.iter().any(gone) && op.dots.iter().all(is_lost) {
                 op.excused = true;
                 self.counts.excused += 1;
             }

@@ -180,6 +180,7 @@ impl Puts {
             fell_short: false,
             replica_set_epoch: put.others.replica_set_epoch,
             as_replica: true,
+            is_repeated: false,
             to_retry: BTreeSet::new(),
             hedge_at: put.began + put.timeout / core.config.hedge_divisor,
             deadline: put.began + put.timeout,

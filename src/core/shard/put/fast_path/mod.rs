@@ -16,6 +16,7 @@ use ringdove_protocol::ring::{MemberNumber, Token};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
     self, BatchTerms, FLAG_OVERWRITES, Header, Kind, Level, Options, PutRef, RelayRef, StoreRef,
+    WriteAttempt,
 };
 
 use super::Puts;
@@ -260,7 +261,8 @@ impl Puts {
         put: &PutRef<'_>,
     ) -> bool {
         // A retry must resend its first attempt, which only the slow path can do.
-        if put.operation != 0 && self.dedup_cache.contains(put.operation) {
+        let is_known = |it| self.dedup_cache.contains(it) || core.attempts.get(it, token).is_some();
+        if put.operation != 0 && is_known(put.operation) {
             return false;
         }
         let mut seen = std::mem::take(&mut core.scratch);
@@ -322,6 +324,13 @@ impl Puts {
         let id = core.ids.draw();
         let write = PlainWrite::of(put.value.is_some(), put.ttl);
         core.note_plain_write(reply_to, put.key, write);
+        match put.value {
+            Some(_) => {
+                core.note_attempt(put.operation, token, || WriteAttempt::new(dot, put.value))
+            }
+            None if overwrites => core.announce_delete(put.operation, token, dot),
+            None => {}
+        }
         let frame = store(core, (id, token), put, plan, seen);
         let (written, size) = (core.send_buffer.bytes(&frame), put.size());
         self.dedup_cache.insert_frame(put.operation, written, size as u64, &core.config);

@@ -140,7 +140,6 @@ counts!(
     stale_pages,
     log_lines,
     attempts,
-    sought,
     twins,
     trims,
     marks,
@@ -386,7 +385,6 @@ impl ClusterModel {
             Input::Peer(from, frame) => self.on_peer_frame(turn, *from, frame.clone())?,
             Input::Other => {}
         }
-        self.finish_seeks(turn)?;
         self.follow_routes(turn)?;
         if let Some(owed) = turn.stored.take() {
             turn.model.owed.push(owed);

@@ -85,6 +85,7 @@ impl History {
         plan.config.page_bytes = [200, 400, 1 << 20, 1 << 20][rng.random_range(0..4)];
         plan.config.frame_values_max = [100, 1 << 20, 1 << 20][rng.random_range(0..3)];
         plan.config.delete_log_max = [1, 1 << 18][rng.random_range(0..2)];
+        plan.config.attempt_bytes_max = 0;
         let blind = rng.random_bool(0.3);
         if blind || rng.random_bool(0.3) {
             (plan.config.siblings_max, plan.config.siblings_warn) = (3, 3);
@@ -159,7 +160,7 @@ impl History {
         self.request(at, Request::from(put));
     }
 
-    /// Repeats a recent write through any node, mostly marked as a retry.
+    /// Repeats a recent write through any node, without marking it as a retry.
     fn retry(&mut self) {
         let late = self.puts.len().saturating_sub(4);
         if self.puts.is_empty() {
@@ -167,7 +168,6 @@ impl History {
         }
         self.requests += 1;
         let (at, mut put) = self.puts[self.rng.random_range(late..self.puts.len())].clone();
-        put.again = self.rng.random_bool(0.7);
         if self.rng.random_bool(0.05) {
             // Another value under an operation ID that is in use.
             put.value = Some("other".into());

@@ -15,8 +15,8 @@ use ringdove_protocol::wire::{
 use super::cluster_model::{Checked, ClusterModel, Turn, check};
 use super::reference::{Change, Dots, Values, Written, answer_of, place};
 use super::shard_model::{
-    self, Forward, Found, Get, Hint, Operation, Owed, Put, ReplyTo, Seek, ShardModel, change, dot,
-    dots, needed, written,
+    self, Forward, Get, Hint, Operation, Owed, Put, ReplyTo, ShardModel, change, dot, dots, needed,
+    written,
 };
 
 impl ClusterModel {
@@ -58,8 +58,7 @@ impl ClusterModel {
         }
     }
 
-    /// A write arrives at its coordinator, which continues an earlier attempt if it remembers or
-    /// finds one.
+    /// A write arrives at its coordinator, which continues an earlier attempt if it has that in its cache.
     pub(super) fn coordinate(
         &mut self,
         turn: &mut Turn<'_>,
@@ -67,59 +66,13 @@ impl ClusterModel {
         put: wire::Put,
     ) -> Checked {
         let known = turn.model.operations.get(&put.operation).filter(|known| known.key == put.key);
-        let found = match known {
-            None => Found::Nothing,
-            Some(Operation { last: change, .. }) => {
-                let bytes = change.values.values().next().map(|value| value.bytes.as_slice());
-                let same = bytes == put.value.as_deref();
-                if same { Found::Attempt(change.clone()) } else { Found::Another }
-            }
+        let is_same = |change: &Change| {
+            change.values.values().next().map(|value| value.bytes.as_slice())
+                == put.value.as_deref()
         };
-        if !matches!(found, Found::Nothing) || !put.again || put.value.is_none() {
-            return self.go_on(turn, reply_to, put, found);
-        }
-        self.counts.sought += 1;
-        let at = place(&put.key);
-        let here = if self.replica_set.contains(&turn.at.0) {
-            turn.model.slot(Token::of(&put.key).slot().number()).entry(&at).values
-        } else {
-            turn.model.hinted(&put.key).0
-        };
-        let others = self.replica_set.iter().copied().filter(|replica| *replica != turn.at.0);
-        let asked = others.filter(|replica| turn.model.up.contains(replica)).collect();
-        let patience = Duration::from_millis(put.timeout_ms.into()) / self.config.hedge_divisor;
-        let until = turn.now + patience;
-        let mut seek = Seek { reply_to, id: None, put, asked, until, found };
-        seek.look(&here);
-        turn.model.seeks.push(seek);
-        Ok(())
-    }
-
-    /// Continues the writes whose search for earlier attempts has ended.
-    pub(super) fn finish_seeks(&mut self, turn: &mut Turn<'_>) -> Checked {
-        let seeks = std::mem::take(&mut turn.model.seeks);
-        let (mut done, waiting): (Vec<Seek>, Vec<Seek>) =
-            seeks.into_iter().partition(|seek| seek.asked.is_empty());
-        turn.model.seeks = waiting;
-        done.sort_by_key(|seek| (seek.until, seek.id));
-        done.into_iter().try_for_each(|seek| self.go_on(turn, seek.reply_to, seek.put, seek.found))
-    }
-
-    pub(super) fn go_on(
-        &mut self,
-        turn: &mut Turn<'_>,
-        reply_to: ReplyTo,
-        put: wire::Put,
-        found: Found,
-    ) -> Checked {
-        match found {
-            Found::Another if put.again => turn.refusals.push((reply_to, FailureCode::Refused)),
-            Found::Another | Found::Nothing => self.write(turn, reply_to, put, None),
-            Found::Attempt(change) => {
-                self.counts.attempts += 1;
-                self.write(turn, reply_to, put, Some(change));
-            }
-        }
+        let earlier = known.map(|known| known.last.clone()).filter(is_same);
+        self.counts.attempts += u64::from(earlier.is_some());
+        self.write(turn, reply_to, put, earlier);
         Ok(())
     }
 
@@ -200,6 +153,7 @@ impl ClusterModel {
             change,
             operation: put.operation,
             overwrites,
+            is_repeated: before.is_some(),
             uncovered,
             context,
             siblings,
@@ -389,6 +343,7 @@ impl ClusterModel {
             }
             Payload::Peer(PeerMessage::Kept) => turn.model.on_kept(from, request),
             Payload::Peer(PeerMessage::Declined(_)) => turn.model.declined(from, request),
+            Payload::Peer(PeerMessage::Remember(_)) => {}
             Payload::Peer(PeerMessage::Fetch(fetch)) => turn.fetch = Some(fetch),
             Payload::Peer(PeerMessage::Fetched(fetched)) => {
                 let answer = answer_of(
@@ -400,12 +355,6 @@ impl ClusterModel {
                 let brought =
                     brought.filter_map(|(at, value)| Some((dot(*at), written(value.as_ref()?))));
                 let brought: Values = brought.collect();
-                let seek = turn.model.seeks.iter_mut().find(|seek| seek.id == Some(request));
-                if let Some(seek) = seek
-                    && seek.asked.remove(&from)
-                {
-                    seek.look(&brought);
-                }
                 let get = turn.model.gets.iter_mut().find(|get| get.id == Some(request));
                 if let Some(get) = get
                     && get.asked.remove(&from)

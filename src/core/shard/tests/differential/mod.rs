@@ -19,7 +19,7 @@
 //!
 //! The histories run the newest protocol with the default policies, and put a few nodes through
 //! everything that the harness can do. Clients send writes of every kind, routed overwrites,
-//! retries, deletes, reads and batched reads, at every level and to any node. Frames are lost,
+//! repeats, deletes, reads and batched reads, at every level and to any node. Frames are lost,
 //! duplicated, held back and reordered. Connections break, nodes are wrongly considered down,
 //! fsyncs stall, the power fails, nodes stop, and backups are restored. Some histories also retire
 //! actors, some damage disks, and some change replica sets.
@@ -33,7 +33,8 @@
 //! - Commands that write, batched or not: data types, serial operations, transactions and history.
 //!   So no key has a queue, and no forwarded command confirms its own slot.
 //! - TTLs, and so the confirmations of expired values. Batches of several commands.
-//! - Routed deletes and retries, and the order of one connection's routed writes.
+//! - The lookup of a retry, and the memory of operation IDs, for which the shards get no bytes.
+//! - Routed deletes and repeats, and the order of one connection's routed writes.
 //! - The handover of a node that stops or returns, and the wait for connections after an outage.
 //! - Zones, relays, local and available requests, watches, the feed and lists of keys.
 //! - The pace of a copy, the choice of its source, and reports of its progress. The model takes the

@@ -17,8 +17,8 @@ use super::cluster_model::{Checked, ClusterModel, Turn, check, differs};
 use super::reference::{Change, Dot, Dots, Values, place};
 use super::routing::is_probe;
 use super::shard_model::{
-    self, Delivery, Exchange, Forward, Get, Hint, Put, ReplyTo, Seek, ShardModel, as_written,
-    change, dot, dots, repairs, written,
+    self, Delivery, Exchange, Forward, Get, Hint, Put, ReplyTo, ShardModel, as_written, change,
+    dot, dots, repairs, written,
 };
 use crate::shard::Effect;
 
@@ -33,13 +33,6 @@ impl ClusterModel {
             // Without zones, only the poll of a held reply asks for a digest.
             Payload::Peer(PeerMessage::Fetch(fetch)) if fetch.digest => {}
             Payload::Peer(PeerMessage::Fetch(fetch)) => {
-                let mine = |seek: &&mut Seek| {
-                    seek.id == Some(id) || seek.id.is_none() && seek.put.key == fetch.key
-                };
-                if let Some(seek) = turn.model.seeks.iter_mut().rev().find(mine) {
-                    seek.id = Some(id);
-                    return Ok(());
-                }
                 let unbound =
                     |get: &&mut Get| get.id == Some(id) || get.id.is_none() && get.key == fetch.key;
                 let gets = &mut turn.model.gets;
@@ -396,7 +389,8 @@ impl ClusterModel {
 
     /// Whether the reply matches the state of the write.
     pub(super) fn check_put_reply(&self, put: &Put, reply: &PutReply) -> Checked {
-        let expected = if put.met() { Outcome::Ok } else { Outcome::Unknown };
+        let expected =
+            if put.met() && put.uncovered.is_empty() { Outcome::Ok } else { Outcome::Unknown };
         check(reply.outcome == expected, || {
             format!("{:?}, not {expected:?}: {put:?}", reply.outcome)
         })?;

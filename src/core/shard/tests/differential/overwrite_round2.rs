@@ -13,7 +13,7 @@ impl ClusterModel {
     pub(super) fn write_seconds(&mut self, turn: &mut Turn<'_>) {
         for at in 0..turn.model.puts.len() {
             let put = &turn.model.puts[at];
-            if put.met() && !put.uncovered.is_empty() {
+            if put.met() && !put.uncovered.is_empty() && !put.is_repeated {
                 self.write_second(turn, at);
             }
         }

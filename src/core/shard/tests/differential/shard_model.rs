@@ -47,6 +47,8 @@ pub(super) struct Put {
     pub(super) operation: u128,
     /// Whether it is the first write of an overwrite, and the uncovered values that replicas named.
     pub(super) overwrites: bool,
+    /// Whether it is an earlier attempt, which gets no second write.
+    pub(super) is_repeated: bool,
     pub(super) uncovered: Dots,
     /// The least and the most that the context for its writer covers.
     pub(super) context: [Dots; 2],
@@ -111,45 +113,6 @@ impl Get {
 
     pub(super) fn joined(&self) -> ReplicaAnswer {
         join(self.answers.values())
-    }
-}
-
-/// A search for an earlier attempt at a write.
-#[derive(Debug)]
-pub(super) struct Seek {
-    pub(super) reply_to: ReplyTo,
-    pub(super) id: Option<u64>,
-    pub(super) put: wire::Put,
-    pub(super) asked: BTreeSet<u16>,
-    pub(super) until: Duration,
-    pub(super) found: Found,
-}
-
-/// The result of a search for an operation.
-#[derive(Debug)]
-pub(super) enum Found {
-    /// No write of the operation was found.
-    Nothing,
-    /// The write of an earlier attempt.
-    Attempt(Change),
-    /// Another write of the key has the same operation ID.
-    Another,
-}
-
-impl Seek {
-    /// Of several attempts the last one seen is continued, unless a second write was seen.
-    pub(super) fn look<'a>(
-        &mut self,
-        values: impl IntoIterator<Item = (&'a Dot, &'a Rc<Written>)>,
-    ) {
-        for (dot, value) in values {
-            let has_second = matches!(&self.found, Found::Attempt(change) if change.is_second());
-            if value.operation == self.put.operation && !has_second {
-                let same = self.put.value.as_deref() == Some(value.bytes.as_slice());
-                self.found =
-                    if same { Found::Attempt(as_written(*dot, value)) } else { Found::Another };
-            }
-        }
     }
 }
 
@@ -245,7 +208,6 @@ pub(super) struct ShardModel {
     pub(super) gets: Vec<Get>,
     /// The reads whose replies are fixed, and wait because their replicas have disagreed.
     pub(super) held: Vec<Get>,
-    pub(super) seeks: Vec<Seek>,
     /// Writes coordinated in this process, by operation.
     pub(super) operations: BTreeMap<u128, Operation>,
     pub(super) forwards: Vec<Forward>,
@@ -306,9 +268,6 @@ impl ShardModel {
         for get in &mut self.gets {
             get.asked.remove(&member);
         }
-        for seek in &mut self.seeks {
-            seek.asked.remove(&member);
-        }
         for put in &mut self.puts {
             put.standing.remove(&member);
         }
@@ -325,9 +284,6 @@ impl ShardModel {
         for get in self.gets.iter_mut().filter(|get| get.id == Some(id)) {
             get.asked.remove(&member);
         }
-        for seek in self.seeks.iter_mut().filter(|seek| seek.id == Some(id)) {
-            seek.asked.remove(&member);
-        }
         for put in self.puts.iter_mut().filter(|put| put.id == Some(id)) {
             put.standing.remove(&member);
         }
@@ -341,9 +297,6 @@ impl ShardModel {
     pub(super) fn tick(&mut self, now: Duration, config: &ShardConfig) {
         for get in self.gets.iter_mut().filter(|get| get.deadline <= now) {
             get.asked.clear();
-        }
-        for seek in self.seeks.iter_mut().filter(|seek| seek.until <= now) {
-            seek.asked.clear();
         }
         let late = self.pieces.iter().filter(|(_, piece)| piece.deadline <= now);
         for request in Vec::from_iter(late.map(|(request, _)| *request)) {

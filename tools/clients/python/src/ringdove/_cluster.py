@@ -44,6 +44,8 @@ class Call:
     wait: float = 0
     # Says why a response without an error is not good enough, so that another node is asked.
     objection: Callable[[httpx2.Response], str | None] = lambda _: None
+    # When the first attempt was sent that may have written.
+    in_doubt_since: float | None = None
 
 
 def duration(seconds: float) -> str:
@@ -89,14 +91,14 @@ class Cluster:
         if node in (None, first):
             self._nodes = [*others, first]
 
-    def send(self, call: Call, retry_for: float, may_be_written: bool = False) -> Steps[httpx2.Response]:
+    def send(self, call: Call, retry_for: float) -> Steps[httpx2.Response]:
         """Repeats a call until a node serves it. A 404 of a key is a response like any other."""
         deadline = time.monotonic() + retry_for
         is_write = call.method in ("PUT", "DELETE")
         failures: dict[str, Error] = {}
         pause = 0.02
         while True:
-            node = self._nodes[0]
+            node, sent_at = self._nodes[0], time.monotonic()
             answer = yield self._request(node, call, self._timeout)
             failure = self._judge(answer, call)
             if failure is None:
@@ -104,7 +106,9 @@ class Cluster:
                 self._headers.setdefault(CLUSTER, answer.headers[CLUSTER])
                 yield from self._discover(node)
                 return answer
-            may_be_written |= is_write and isinstance(failure, UnknownOutcome)
+            if is_write and isinstance(failure, UnknownOutcome) and call.in_doubt_since is None:
+                call.in_doubt_since = sent_at
+            may_be_written = call.in_doubt_since is not None
             if isinstance(failure, Refused):
                 if not may_be_written:
                     raise failure
@@ -133,6 +137,8 @@ class Cluster:
         timeouts = httpx2.Timeout(patience, read=patience + call.wait).as_dict()
         url = f"{node}{call.path}?{urlencode(query)}"
         headers = self._headers | call.headers
+        if call.in_doubt_since is not None:
+            headers["idempotency-age-ms"] = str(round(1000 * (time.monotonic() - call.in_doubt_since)))
         return httpx2.Request(call.method, url, headers=headers, content=call.body, extensions={"timeout": timeouts})
 
     def _judge(self, answer: httpx2.Response | httpx2.RequestError | None, call: Call) -> Error | None:

@@ -61,8 +61,8 @@ class Operations[T]:
             raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
         return replace(self, options=self.options | options)
 
-    def send(self, call: Call, may_be_written: bool = False) -> Steps[httpx2.Response]:
-        return self.cluster.send(call, self.options.get("retry_for", self.cluster.retry_for), may_be_written)
+    def send(self, call: Call) -> Steps[httpx2.Response]:
+        return self.cluster.send(call, self.options.get("retry_for", self.cluster.retry_for))
 
     def path(self, front: str) -> str:
         return f"/v1/{front}/{quote(self.bucket, safe='')}"
@@ -202,13 +202,13 @@ class Operations[T]:
             headers["ringdove-context"] = context
         if body is not None and (ttl := self.options.get("ttl")) is not None:
             headers["ringdove-ttl"] = duration(ttl.total_seconds() if isinstance(ttl, timedelta) else ttl)
-        yield from self._attempt(call, may_be_written=False)
+        yield from self._attempt(call)
 
-    def _attempt(self, write: Call, may_be_written: bool) -> Steps[None]:
+    def _attempt(self, write: Call) -> Steps[None]:
         try:
-            yield from self.send(write, may_be_written)
+            yield from self.send(write)
         except UnknownOutcome as error:
-            error._repeat = lambda: self.run(self._attempt(write, may_be_written=True))
+            error._repeat = lambda: self.run(self._attempt(write))
             raise
 
 
