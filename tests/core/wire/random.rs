@@ -210,7 +210,10 @@ fn request() -> impl Strategy<Value = Payload> {
         Just(FailureCode::NotReady),
     ];
     prop_oneof![
-        put().prop_map(|it| Payload::Request(Request::from(it))),
+        (put(), any::<Option<u64>>()).prop_map(|(put, age_ms)| {
+            let age_ms = age_ms.filter(|_| put.again);
+            Payload::Request(Request::Put(Write { age_ms, ..Write::from(put) }))
+        }),
         put_reply().prop_map(|it| Payload::Response(Response::PutReply(it))),
         get.prop_map(|it| Payload::Request(Request::from(it))),
         get_reply().prop_map(|it| Payload::Response(Response::GetReply(it))),

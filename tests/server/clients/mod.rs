@@ -354,6 +354,33 @@ fn a_write_whose_answer_is_lost_is_unknown_and_its_retry_writes_once() {
 
 #[test]
 #[ignore = "needs Python and Node.js"]
+fn a_retry_revives_no_deleted_value_even_after_a_restart() {
+    let mut cluster = Cluster::start(&[1]);
+    let loses_answer = Arc::default();
+    let endpoint = proxy(cluster.addrs[0], &loses_answer);
+    let mut all = Driver::connected(endpoint, &json!({"discover": false}));
+    let (once, key) = (json!({"retry_for_ms": 0}), "code");
+    for client in &mut all {
+        loses_answer.store(true, Ordering::SeqCst);
+        client.fails(
+            "UnknownOutcome",
+            json!({"op": "append", "key": key, "value": "a", "options": once}),
+        );
+        client.ok(json!({"op": "delete", "key": key}));
+        client.ok(json!({"op": "retry"}));
+        assert_eq!(client.ok(json!({"op": "siblings", "key": key})), json!([]));
+    }
+    cluster.kill(0);
+    cluster.start_node(0);
+    for client in &mut all {
+        assert_eq!(client.ok(json!({"op": "siblings", "key": key})), json!([]));
+        client.fails("UnknownOutcome", json!({"op": "retry"}));
+        assert_eq!(client.ok(json!({"op": "siblings", "key": key})), json!([]));
+    }
+}
+
+#[test]
+#[ignore = "needs Python and Node.js"]
 fn a_mirror_continues_at_its_cursor_and_through_a_reset() {
     let mut cluster = Cluster::start(&[1]);
     let mut all = Driver::connected(cluster.addrs[0], &json!({}));

@@ -15,6 +15,7 @@ from redis.retry import Retry
 SWAP = "local old = redis.call('GET', KEYS[1]) redis.call('SET', KEYS[1], ARGV[1]) return old"
 READ = "return redis.call('GET', KEYS[1])"
 ADD = "return redis.call('INCRBY', KEYS[1], ARGV[1])"
+MEMBER = "m"
 LEASE_METHODS = {"acquire": "POST", "renew": "PUT", "release": "DELETE", "inspect": "GET"}
 # The families of keys that are in a serial or a tagged bucket, and their Redis databases.
 DATABASES = {"serial": 256, "tagged": 512}
@@ -78,6 +79,16 @@ class Redis:
                 op.seen = self._call("EVAL_RO", READ, "1", op.key) or ""
             case "GET" | "GETDEL":
                 op.seen = self._call(op.via, op.key) or ""
+            case "plain GET":
+                op.seen = self._call("GET", op.key) or ""
+            case "SET":
+                self._call("SET", op.key, op.value)
+            case "INCRBY":
+                op.seen = str(self._call("INCRBY", op.key, op.amount))
+            case "SISMEMBER":
+                op.seen = MEMBER * self._call("SISMEMBER", op.key, MEMBER)
+            case "SADD" | "SREM":
+                is_done = self._call(op.via, op.key, MEMBER) == 1
             case "SET NX":
                 is_done = self._call("SET", op.key, op.value, "NX") == "OK"
             case "SET XX":

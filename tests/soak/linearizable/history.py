@@ -110,12 +110,12 @@ FALSIFICATIONS: list[Callable[[History], Falsified]] = [
 ]
 
 
-def check_falsified_results_are_refuted(history: History, checker: Path, home: Path) -> None:
+def check_falsified_results_are_refuted(history: History, checker: Path, home: Path, is_ordinary: bool) -> None:
     """Shows that the check can fail on a history of this size, with its unknown outcomes."""
     by_key: dict[str, History] = {}
     for operation in history:
         by_key.setdefault(operation.key, []).append(operation)
-    for falsify in FALSIFICATIONS:
+    for falsify in [stale_read, wrong_sum] if is_ordinary else FALSIFICATIONS:
         for of_key in sorted(by_key.values(), key=len, reverse=True):
             if found := falsify(of_key):
                 at, falsified = found

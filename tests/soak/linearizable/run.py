@@ -29,7 +29,7 @@ from history import (
     is_linearizable,
 )
 from launcher import Failed, Node, check, check_none_has_exited, eventually
-from workload import FAMILIES, Client, Workload
+from workload import FAMILIES, ORDINARY, Client, Workload
 
 # The nodes and copies of each cluster. With more nodes than copies, requests are forwarded.
 CLUSTERS = {"3x3": (3, 3), "5x3": (5, 3), "5x5": (5, 5)}
@@ -99,8 +99,9 @@ def record(nodes: list[Node], workload: Workload, rounds: int) -> Periods:
     return periods
 
 
-def check_enough_has_happened(history: History, periods: Periods, rounds: int) -> None:
+def check_enough_has_happened(workload: Workload, periods: Periods, rounds: int) -> None:
     """A history of nothing but errors is linearizable, too."""
+    history = workload.history
     outcomes = Counter(it.outcome for it in history)
     done = [it for it in history if it.outcome == "done"]
     during = sum(any(began < it.called and it.returned < ended for began, ended in periods) for it in done)
@@ -109,12 +110,12 @@ def check_enough_has_happened(history: History, periods: Periods, rounds: int) -
     check(during >= SUCCESSES_DURING_FAULTS * rounds, "too few operations have succeeded during the faults")
     check(outcomes["unknown"] >= UNKNOWN_OUTCOMES * rounds, "the faults have interrupted too few operations")
     by_command = Counter(it.via for it in done)
-    for via in {via for family in FAMILIES.values() for _, via in family}:
+    for via in {via for family in workload.families.values() for _, via in family}:
         check(by_command[via] >= SUCCESSES_OF_EACH_COMMAND * rounds, f"{via} has succeeded {by_command[via]} times")
 
 
-def play(nodes: list[Node], home: Path, checker: Path, rounds: int) -> None:
-    workload = Workload()
+def play(nodes: list[Node], home: Path, checker: Path, rounds: int, is_ordinary: bool) -> None:
+    workload = Workload(ORDINARY if is_ordinary else FAMILIES)
     shutil.rmtree(home, ignore_errors=True)
     try:
         periods = record(nodes, workload, rounds)
@@ -124,8 +125,8 @@ def play(nodes: list[Node], home: Path, checker: Path, rounds: int) -> None:
         is_correct = not workload.history or is_linearizable(workload.history, checker, home / "history.jsonl")
     check(is_correct, "the history is not linearizable")
     check_versions(workload.history)
-    check_enough_has_happened(workload.history, periods, rounds)
-    check_falsified_results_are_refuted(workload.history, checker, home)
+    check_enough_has_happened(workload, periods, rounds)
+    check_falsified_results_are_refuted(workload.history, checker, home, is_ordinary)
     shutil.rmtree(home / "data")
 
 
@@ -136,6 +137,7 @@ def main() -> None:
     parser.add_argument("output", type=Path, help="gets a directory for each cluster, which replaces an earlier one")
     parser.add_argument("--rounds", type=int, choices=range(1, 101), default=4, metavar="N", help="of all faults")
     parser.add_argument("--clusters", nargs="+", choices=CLUSTERS, default=list(CLUSTERS), help="nodes x copies")
+    parser.add_argument("--ordinary", action="store_true", help="send ordinary Redis commands, which are not promised to pass")
     parser.add_argument("--unshared", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     binary, checker = options.binary.resolve(strict=True), options.checker.resolve(strict=True)
@@ -147,7 +149,7 @@ def main() -> None:
         print(f"{nodes} nodes, {copies} copies", flush=True)
         home = options.output.resolve() / name
         try:
-            play(make_nodes(binary, home, nodes, copies), home, checker, options.rounds)
+            play(make_nodes(binary, home, nodes, copies), home, checker, options.rounds, options.ordinary)
         except Failed as error:
             sys.exit(f"FAILED: {error}\nThe history and the nodes' logs are in {home}")
     print("All histories are linearizable, and all falsified ones were refuted.")

@@ -1,4 +1,4 @@
-"""Concurrent clients that send only serial operations, on a few keys."""
+"""Concurrent clients that send serial operations, or else ordinary Redis commands, on a few keys."""
 
 import itertools
 import random
@@ -6,7 +6,7 @@ import threading
 import time
 from collections import Counter
 
-from fronts import DATABASES, Http, Redis
+from fronts import DATABASES, MEMBER, Http, Redis
 from history import History, Operation
 from launcher import Failed
 
@@ -40,6 +40,12 @@ FAMILIES |= dict.fromkeys(DATABASES, SPREAD)
 # Short leases expire during the faults. Long ones end only by a release.
 LEASE_TTLS = {"short-lease": SECOND // 2, "long-lease": 3600 * SECOND}
 FAMILIES |= dict.fromkeys(LEASE_TTLS, LEASE)
+# Ordinary Redis commands. A set with one member is a register that holds this member or nothing.
+ORDINARY = {
+    "number": [("read", "plain GET"), *[("add", "INCRBY")] * 2],
+    "member": [("read", "SISMEMBER"), ("set_if_absent", "SADD"), ("delete_if", "SREM")],
+    "register": [("read", "plain GET"), ("swap", "SET")],
+}
 # The search of the checker grows exponentially with the unknown writes of a key. After this many,
 # the clients move on to a new key.
 UNKNOWN_WRITES_MAX = 8
@@ -50,13 +56,14 @@ ABSENT = '"0000000000000000"'
 class Workload:
     """What the clients share: the history, the current keys, and their latest known contents."""
 
-    def __init__(self) -> None:
+    def __init__(self, families: dict[str, list[tuple[str, str]]]) -> None:
+        self.families = families
         self.history: History = []
         self.stop = threading.Event()
         self.values: dict[str, str] = {}
         self.tagged: dict[str, tuple[str, str]] = {}
         self.fences: dict[str, int] = {}
-        self._generations = dict.fromkeys(FAMILIES, 0)
+        self._generations = dict.fromkeys(families, 0)
         self._unknown: Counter[str] = Counter()
         self._lock = threading.Lock()
 
@@ -94,7 +101,7 @@ class Client:
             pause = 0.1 if op.error else random.uniform(0, 0.02)
 
     def read(self, key: str) -> bool:
-        return self._send(Operation(key, *FAMILIES[key.split(".")[0]][0])).outcome == "done"
+        return self._send(Operation(key, *self.workload.families[key.split(".")[0]][0])).outcome == "done"
 
     def close(self) -> None:
         self._redis.close()
@@ -102,11 +109,13 @@ class Client:
 
     def _choose(self) -> tuple[Operation, str]:
         """A random operation, and the entity tag that it expects."""
-        family = random.choice(list(FAMILIES))
-        op, tag = Operation(self.workload.key(family), *random.choice(FAMILIES[family])), ""
+        family = random.choice(list(self.workload.families))
+        op, tag = Operation(self.workload.key(family), *random.choice(self.workload.families[family])), ""
         if op.kind.startswith("set") or op.kind in ("swap", "acquire"):
             op.value = next(self._values)
-        if op.via.endswith("if-match"):
+        if family == "member":
+            op.value, op.expected = (MEMBER, "") if op.via == "SADD" else ("", MEMBER)
+        elif op.via.endswith("if-match"):
             op.expected, tag = self.workload.tagged.get(op.key, ("", ABSENT))
         elif op.via.endswith(("IFEQ", "transaction")):
             op.expected = self.workload.values.get(op.key, "never written")

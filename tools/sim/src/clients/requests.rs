@@ -365,8 +365,8 @@ fn drops_reply(cluster: &mut Cluster, id: OpId, response: &Response) -> bool {
     let is_exact = matches!(op.level, Level::Quorum | Level::All)
         && !op.options.is_local_or_available()
         && !op.by_policy;
-    let is_dropped =
-        op.is_write() && op.tries == 1 && is_exact && id.0 % 16 == 11 && !cluster.healed;
+    let has_faults = !cluster.healed && cluster.mix.faults.iter().any(|weight| *weight > 0.0);
+    let is_dropped = op.is_write() && op.tries == 1 && is_exact && id.0 % 16 == 11 && has_faults;
     if is_dropped {
         let slot = cluster.history.keys[op.key].slot;
         cluster.observer.minted(&mut cluster.history, slot, *dot, id);
