@@ -46,6 +46,12 @@ pub(super) fn is_protected(
 pub(super) fn check_for(commands: &[Command], results: &[CommandResult]) -> RivalCheck {
     let checks =
         commands.iter().enumerate().map(|(at, command)| match (command, results.get(at)) {
+            // It reports a member as existing, but writes it again, and so undoes a concurrent removal.
+            (Command::Put { members, .. }, Some(CommandResult::Written { added, .. }))
+                if *added < members.len() as u64 =>
+            {
+                RivalCheck::All
+            }
             (_, Some(CommandResult::Error(_) | CommandResult::Count(0))) => RivalCheck::None,
             (Command::Increment { .. } | Command::Put { .. }, _) => RivalCheck::Additions,
             (

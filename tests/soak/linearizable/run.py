@@ -23,7 +23,6 @@ import launcher
 from cluster import make_network, make_nodes
 from faults import FAULTS
 from history import (
-    History,
     check_falsified_results_are_refuted,
     check_versions,
     is_linearizable,
