@@ -137,9 +137,9 @@ impl<E: From<RequestError>> ConditionalRequest<'_, E> {
     /// Sets the operation ID, which is stored with the value. The default is a random one.
     ///
     /// A repeated write that finds the value of its first attempt is applied without writing. If
-    /// that value has been replaced or deleted since, the condition is tested anew.
+    /// that value has been replaced or deleted since, the condition is reported as not met.
     pub fn operation(self, operation: u128) -> Self {
-        ConditionalRequest { write: self.write.operation(operation), ..self }
+        ConditionalRequest { write: self.write.retry(operation), ..self }
     }
 
     /// Sends the request and waits for the reply. Awaiting the request does the same.
@@ -168,6 +168,7 @@ impl<E: From<RequestError>> ConditionalRequest<'_, E> {
         let command = match write.put.value {
             Some(value) => {
                 serial.operation = NonZeroU128::new(write.put.operation);
+                serial.age_ms = write.age_ms;
                 let expiry = write.ttl.map_or(Expiry::Never, |ttl| Expiry::In(ttl.ms));
                 Command::SetIf { condition, value, expiry, get: false }
             }

@@ -154,12 +154,13 @@ pub(super) struct Serial<'a> {
     key: &'a Key,
     timeout_ms: u32,
     pub(super) operation: Option<NonZeroU128>,
+    pub(super) age_ms: Option<u64>,
     pub(super) no_default_ttl: bool,
 }
 
 impl<'a> Serial<'a> {
     pub(super) fn new(key: &'a Key, timeout_ms: u32) -> Self {
-        Serial { key, timeout_ms, operation: None, no_default_ttl: false }
+        Serial { key, timeout_ms, operation: None, age_ms: None, no_default_ttl: false }
     }
 
     /// Runs the commands as one operation. It fails if the first of them does.
@@ -170,6 +171,7 @@ impl<'a> Serial<'a> {
     ) -> Result<[CommandResult; N], RequestError> {
         let mut commands = Commands::new(commands.into(), Level::Quorum, &client.options.name);
         (commands.is_serial, commands.operation) = (true, self.operation);
+        commands.age_ms = self.age_ms;
         let writes = commands.writes();
         let operation = Operation::new(self.key.clone(), Action::Commands(commands))
             .with_level(Level::Quorum, true)

@@ -14,7 +14,8 @@ use super::preconditions::check_unconditional;
 use super::problem::Problem;
 use super::query::Query;
 use super::writes::{
-    EXPIRED, WriteSummary, basis, deadline, operation_of, with_expiry, with_ttl_text, writer,
+    EXPIRED, WriteSummary, basis, checked_age, deadline, operation_of, with_expiry, with_ttl_text,
+    writer,
 };
 use crate::render::{get_json, put_json};
 
@@ -87,6 +88,7 @@ struct Line {
     #[serde(default)]
     blind: bool,
     idempotency_key: Option<String>,
+    idempotency_age_ms: Option<u64>,
     ttl: Option<String>,
     expires_at: Option<String>,
 }
@@ -176,7 +178,8 @@ pub(crate) fn request(
         forwarded: false,
     };
     let at_ms = line.expires_at.map(|text| deadline("`expires_at`", &text)).transpose()?;
-    let write = Write::from(put).with_options(parameters.write.options());
+    let age_ms = checked_age(line.idempotency_age_ms, put.again)?;
+    let write = Write { age_ms, ..Write::from(put).with_options(parameters.write.options()) };
     let write =
         with_expiry(with_ttl_text(write, line.ttl)?, at_ms, now_ms).map_err(
             |problem| match problem.code {

@@ -48,7 +48,7 @@ pub(crate) fn check(Write { put, options, .. }: &Write, is_delete: bool) -> Resu
 
 /// The serial operation for a write that has passed [`check`], and the facts that its answer needs.
 pub(crate) fn operation(write: Write, condition: Condition) -> (Operation, ConditionalWrite) {
-    let Write { put, ttl, .. } = write;
+    let Write { put, ttl, age_ms, .. } = write;
     let id = NonZeroU128::new(put.operation).filter(|_| put.value.is_some());
     let expiry =
         ttl.map_or(Expiry::Never, |ttl| ttl.deadline.map_or(Expiry::In(ttl.ms), Expiry::At));
@@ -58,7 +58,7 @@ pub(crate) fn operation(write: Write, condition: Condition) -> (Operation, Condi
     };
     let commands = vec![command, Command::Read { bytes: false }];
     let mut commands = Commands::new(commands, Level::Quorum, put.writer);
-    commands.operation = id;
+    (commands.operation, commands.age_ms) = (id, age_ms);
     let operation = Operation::new(put.key.clone(), Action::Commands(commands));
     (operation.with_timeout_ms(put.timeout_ms), ConditionalWrite { key: put.key, id })
 }

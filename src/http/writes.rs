@@ -59,20 +59,25 @@ pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Wri
         forwarded: false,
     };
     query.end()?;
-    let age_ms = age_ms(headers, put.again)?;
+    let age_ms = headers::text(headers, &IDEMPOTENCY_AGE)?.map(|text| text.parse()).transpose();
+    let age_ms = checked_age(age_ms.map_err(|_| invalid_age())?, put.again)?;
     let write = Write { age_ms, ..Write::from(put).with_options(chosen.options()) };
     with_ttl_text(write, headers::text(headers, &TTL)?)
 }
 
-/// The age of the first attempt at a write, if this is a retry that states it.
-fn age_ms(headers: &HeaderMap, has_key: bool) -> Result<Option<u64>, Problem> {
-    let Some(text) = headers::text(headers, &IDEMPOTENCY_AGE)? else { return Ok(None) };
-    text.parse().ok().filter(|_| has_key).map(Some).ok_or_else(|| {
-        Problem::invalid(
-            "idempotency-age-ms needs a whole number, and an idempotency-key; nothing was written",
-            "send the key of the first attempt, and the milliseconds since that was sent",
-        )
-    })
+/// The stated age of the first attempt at a write. A request that states 0 is that attempt itself.
+pub(super) fn checked_age(age_ms: Option<u64>, has_key: bool) -> Result<Option<u64>, Problem> {
+    match age_ms {
+        Some(_) if !has_key => Err(invalid_age()),
+        _ => Ok(age_ms.filter(|ms| *ms > 0)),
+    }
+}
+
+fn invalid_age() -> Problem {
+    Problem::invalid(
+        "the age of a retry must be a whole number, and needs an idempotency key; nothing was written",
+        "send the key of the first attempt, and the milliseconds since that was sent",
+    )
 }
 
 /// The write with the TTL that a header or a field names, if there is one.
@@ -160,6 +165,7 @@ impl BatchTtl {
             (CONTEXT, "context"),
             (FLOOR, "floor"),
             (IDEMPOTENCY_KEY, "idempotency_key"),
+            (IDEMPOTENCY_AGE, "idempotency_age_ms"),
             (EXPIRES_AT, "expires_at"),
         ];
         if let Some((name, field)) = fields.iter().find(|(name, _)| headers.contains_key(name)) {
@@ -378,6 +384,7 @@ mod tests {
         assert!(!write("", &[]).unwrap().put.again);
         let aged = |text| write("", &[("idempotency-key", "a"), ("idempotency-age-ms", text)]);
         assert_eq!(aged("1500").unwrap().age_ms, Some(1_500));
+        assert_eq!(aged("0").unwrap().age_ms, None);
         assert!(aged("1.5s").is_err() && write("", &[("idempotency-age-ms", "1")]).is_err());
     }
 

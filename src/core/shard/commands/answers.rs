@@ -21,7 +21,7 @@ use crate::shard::put::unmet_with_read;
 use crate::shard::quorum::zones;
 use crate::shard::replies::ReplyTo;
 
-/// Lets the replicas recognize a retry of a request, if that is a delete without a context.
+/// Lets the replicas recognize a retry of a request, if that is a plain delete.
 pub(super) fn announce_delete(core: &mut Core, request: &TypedRequest, dot: Option<Dot>) {
     if let (ReplyForm::Overwrite(write), Some(dot)) = (&request.form, dot)
         && write.put.value.is_none()

@@ -19,7 +19,7 @@ use crate::shard::forward::reconnect::Admitted;
 use crate::shard::forward::{RoutedRequest, can_coordinate};
 use crate::shard::get::Purpose;
 use crate::shard::in_flight::typed::{ReplyForm, TypedRequest};
-use crate::shard::put::needs_lookup;
+use crate::shard::put::{needs_lookup, take_retry};
 use crate::shard::quorum::zones;
 use crate::shard::replies::{Head, ReplyTo};
 use crate::shard::watch::WatchTerms;
@@ -317,7 +317,7 @@ impl Shard {
         let is_serial = |key: &Key| key.is_serial() && holds(Rule::PlainIsSerial);
         match request {
             Request::Put(write) if needs_lookup(core, head.token, &write) => {
-                self.puts.start_lookup(core, &self.hints, reply_to, write);
+                self.puts.start_lookup(core, &self.hints, reply_to, write, None);
             }
             Request::Put(write) if is_serial(&write.put.key) => {
                 self.coordinator().begin_serial_write(reply_to, write);
@@ -348,7 +348,11 @@ impl Shard {
             Request::Get(read) => {
                 self.gets.coordinate(core, reply_to, head.token, read, floor, Purpose::Show);
             }
-            Request::Operation(operation) => {
+            Request::Operation(mut operation) => {
+                if let Some(write) = take_retry(core, &mut operation) {
+                    let conditional = Some(Box::new(operation));
+                    return self.puts.start_lookup(core, &self.hints, reply_to, write, conditional);
+                }
                 let write = Write::from(operation.to_put()).with_options(operation.options);
                 match operation.action {
                     Action::Renew(renew) if is_serial(&operation.key) => {

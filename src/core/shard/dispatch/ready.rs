@@ -207,7 +207,7 @@ impl Shard {
             Request::Put(write) if !write.put.strict && !is_settled => {
                 let (core, hints) = (&mut self.core, &mut self.hints);
                 match needs_lookup(core, token, &write) {
-                    true => self.puts.start_lookup(core, hints, reply_to, write),
+                    true => self.puts.start_lookup(core, hints, reply_to, write, None),
                     false => self.puts.coordinate(core, hints, reply_to, write),
                 }
             }

@@ -2,6 +2,7 @@
 //! requests, on a scratch copy.
 
 use bytes::Bytes;
+use ringdove_protocol::causality::DotSet;
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::types::{Content, DataType};
 use ringdove_protocol::wire::{
@@ -76,11 +77,20 @@ impl Execution<'_> {
                 return if is_atomic { Err(Stop::TooLarge) } else { Ok(results) };
             }
             let result = match command {
-                Command::Set { .. } | Command::Delete if self.has_taken_effect() => {
+                Command::Set { .. } | Command::Delete | Command::DeleteIf { .. }
+                    if self.has_taken_effect() =>
+                {
                     CommandResult::Content(None)
                 }
                 _ => self.run_for(&key, command, &mut Progress::default())?,
             };
+            // A retry can only find a delete that has a dot.
+            if request.operation.is_some()
+                && *command == Command::Delete
+                && result == CommandResult::Count(0)
+            {
+                self.delete_covered(key.clone(), DotSet::EMPTY);
+            }
             // The rest of a result comes from a later state, which only a single read can bear.
             let is_incomplete = command.rest(&result).is_some();
             let is_last = results.len() + 1 == commands.len();

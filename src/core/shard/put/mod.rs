@@ -73,7 +73,7 @@ use plan::{Plan, delete_finds_no_value, plan_put};
 use reconfiguration::retry_replicas;
 use resend::resend_to_late;
 use retries::RetryLookup;
-pub(super) use retries::needs_lookup;
+pub(super) use retries::{needs_lookup, take_retry};
 use routes::Routes;
 use send::{Fanout, replicate, send_hint, send_hints_for_late};
 

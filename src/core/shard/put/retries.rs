@@ -27,8 +27,9 @@ use std::time::Duration;
 use ringdove_protocol::causality::{Delta, Dot, DotSet, Value};
 use ringdove_protocol::ring::{MemberNumber, Scope, Token, View};
 use ringdove_protocol::wire::{
-    Basis, FailureReason, Fetch, Fetched, Level, Options, Outcome, PeerMessage, PutReply, Recalled,
-    Request, Response, StoreReason, UnmetLevel, Write, WriteAttempt, literal,
+    Action, Basis, Command, FailureReason, Fetch, Fetched, Level, Operation, Options, Outcome,
+    PeerMessage, Put, PutReply, Recalled, Request, Response, StoreReason, UnmetLevel, Write,
+    WriteAttempt, literal,
 };
 
 use super::dedup_cache::EarlierAttempt;
@@ -52,6 +53,8 @@ const PULL_INTERVAL: Duration = Duration::from_millis(10);
 pub(in crate::shard) struct RetryLookup {
     reply_to: ReplyTo,
     write: Write,
+    /// The conditional write for which `write` stands, if any.
+    conditional: Option<Box<Operation>>,
     began: Duration,
     /// When the client stops waiting.
     deadline: Duration,
@@ -66,6 +69,8 @@ pub(in crate::shard) struct RetryLookup {
     found: EarlierAttempt,
     /// The dots of all attempts that anybody knows of.
     dots: BTreeSet<Dot>,
+    /// Whether the key has members or increments on any replica.
+    has_subkeys: bool,
     /// The live values of other operations, with what their writers had seen.
     others: BTreeMap<Dot, DotSet>,
 }
@@ -103,6 +108,17 @@ pub(in crate::shard) fn needs_lookup(core: &Core, token: Token, write: &Write) -
         attempt.is_some_and(|it| it.is_of(put.value.as_deref())) && !put.key.is_serial()
     };
     put.operation != 0 && !is_harmless && (put.again || is_late())
+}
+
+/// If an operation is the retry of a conditional write, returns a write that stands for it in a lookup.
+/// The operation then no longer counts as a retry.
+pub(in crate::shard) fn take_retry(core: &Core, operation: &mut Operation) -> Option<Write> {
+    let Action::Commands(commands) = &mut operation.action else { return None };
+    let age_ms = core.peers_remember().then_some(commands.age_ms.take()?);
+    let Some(Command::SetIf { value, .. }) = commands.commands.first() else { return None };
+    let (value, id) = (Some(value.clone()), commands.operation?.get());
+    let put = Put { value, operation: id, again: true, level: Level::Quorum, ..operation.to_put() };
+    Some(Write { age_ms, ..Write::from(put) })
 }
 
 impl RetryLookup {
@@ -195,6 +211,8 @@ impl RetryLookup {
                 let reason = literal::TooFewAnswers { answered, needed: majority, catching_up: 0 };
                 return Step::Refuse(reason.build().with_unmet_level(UnmetLevel::Write));
             }
+            // The replicas would report the subkeys that have been written since.
+            EarlierAttempt::Same(_) if self.has_subkeys && !was_never_seen => {}
             // The write of a fenced actor can only be pulled.
             EarlierAttempt::Same(delta)
                 if !core.is_fenced(slot, &put.key, delta, StoreReason::Write) =>
@@ -256,6 +274,7 @@ impl Puts {
         hints: &Hints,
         reply_to: ReplyTo,
         write: Write,
+        conditional: Option<Box<Operation>>,
     ) {
         let put = &write.put;
         let view = core.view.clone().expect("admitted only with a ring");
@@ -267,6 +286,7 @@ impl Puts {
         let mut lookup = RetryLookup {
             reply_to,
             write,
+            conditional,
             began: now,
             deadline: now + timeout,
             pending: BTreeSet::new(),
@@ -275,6 +295,7 @@ impl Puts {
             answers: BTreeMap::new(),
             found,
             dots,
+            has_subkeys: false,
             others: BTreeMap::new(),
         };
         lookup.ask(core, &view, id);
@@ -282,6 +303,7 @@ impl Puts {
         let here = if view.is_replica(slot) {
             let values = core.local_entry(slot, &put.key).values().to_vec();
             let copy = (core.store.clock(slot).clone(), core.is_catching_up(slot, Scope::Cluster));
+            lookup.has_subkeys = core.store.is_typed(token, put.key.as_bytes());
             lookup.count(now, view.me, copy, Some(core.recall(put.operation, token)));
             values
         } else {
@@ -315,9 +337,10 @@ impl Puts {
         id: u64,
         mut lookup: RetryLookup,
         from: MemberNumber,
-        Fetched { entry, clock, recovering, recalled, .. }: Fetched,
+        Fetched { entry, clock, recovering, recalled, has_subkeys }: Fetched,
     ) {
         lookup.pending.remove(&from);
+        lookup.has_subkeys |= has_subkeys;
         let mut values = Vec::new();
         entry.map(|dot, value| values.extend(value.map(|value| (dot, value))));
         lookup.examine(values);
@@ -401,8 +424,9 @@ impl Puts {
         step: Step,
     ) {
         let token = lookup.token();
-        let RetryLookup { reply_to, mut write, .. } = lookup;
-        let (operation, is_serial) = (write.put.operation, write.put.key.is_serial());
+        let RetryLookup { reply_to, mut write, conditional, dots: judged, .. } = lookup;
+        let operation = write.put.operation;
+        let is_serial = write.put.key.is_serial() || conditional.is_some();
         let found = match step {
             Step::Ask | Step::Pull(_) => unreachable!("such a lookup goes on"),
             Step::Refuse(reason) => return core.refuse(reply_to, token, reason),
@@ -421,8 +445,20 @@ impl Puts {
         // A serial write looks into this memory in its turn, which also confirms what it finds.
         match found.map(|dot| WriteAttempt::new(dot, write.put.value.as_deref())) {
             Some(attempt) => core.note_attempt(operation, token, || attempt),
-            None if is_serial => {}
-            None => core.attempts.forget(operation, token),
+            // An attempt that has arrived during the lookup stays, and so causes another one.
+            None if !is_serial
+                && core
+                    .attempts
+                    .get(operation, token)
+                    .is_some_and(|it| judged.contains(&it.dot)) =>
+            {
+                core.attempts.forget(operation, token);
+            }
+            None => {}
+        }
+        if let Some(it) = conditional {
+            let request = Request::Operation(it.with_timeout_ms(write.put.timeout_ms));
+            return core.ready.push_back(Ready::Coordinate(reply_to, Box::new(request)));
         }
         (write.put.again, write.age_ms) = (false, None);
         if view.is_replica(token.slot()) || is_serial {

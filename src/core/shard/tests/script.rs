@@ -248,6 +248,8 @@ impl ScriptRunner {
         if commands.history().is_some() {
             "admin".clone_into(&mut commands.writer);
         }
+        commands.operation = args.number("op")?.and_then(|it| u128::from(it).try_into().ok());
+        commands.age_ms = args.number("age")?;
         commands.is_transaction = args.has("multi");
         commands.is_read_and_write = args.has("plain");
         commands.is_serial |= args.has("serial");

@@ -65,6 +65,9 @@ pub struct Commands {
     /// the value of an earlier one succeeds without writing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<NonZeroU128>,
+    /// For a retry of that: how many milliseconds ago the first attempt was sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub age_ms: Option<u64>,
     /// Whether the commands cause no keyspace notifications, because they are a part of something that
     /// the client's node reports.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -418,6 +421,7 @@ impl Commands {
             is_transaction: false,
             is_read_and_write: false,
             operation: None,
+            age_ms: None,
             omits_events: false,
         }
     }
