@@ -46,7 +46,10 @@ pub(super) fn is_protected(
 pub(super) fn check_for(commands: &[Command], results: &[CommandResult]) -> RivalCheck {
     let checks =
         commands.iter().enumerate().map(|(at, command)| match (command, results.get(at)) {
-            // It reports a member as existing, but writes it again, and so undoes a concurrent removal.
+            // It reports members as existing, but writes them again, and so undoes a concurrent removal.
+            (Command::Put { .. }, Some(CommandResult::Written { added: 0, changed: 0 })) => {
+                RivalCheck::Removals
+            }
             (Command::Put { members, .. }, Some(CommandResult::Written { added, .. }))
                 if *added < members.len() as u64 =>
             {
@@ -64,7 +67,7 @@ pub(super) fn check_for(commands: &[Command], results: &[CommandResult]) -> Riva
             ) => RivalCheck::All,
             _ => RivalCheck::None,
         });
-    checks.max().unwrap_or_default()
+    checks.fold(RivalCheck::None, RivalCheck::and)
 }
 
 /// The rivals of a write that this replica has. `needs` and the deltas' contexts tell what its
@@ -95,12 +98,13 @@ pub(super) fn find<'a>(
     for (key, delta) in deltas.filter(|(key, _)| !key.is_history()) {
         core.store.load(token, key.as_bytes());
         let subkey = Subkey::of(key);
-        if check == RivalCheck::All
+        if check != RivalCheck::Additions
             && subkey.is_none_or(|it| matches!(it.section, Section::Cells(_)))
         {
             deleted.insert(key);
         }
         match subkey {
+            _ if check == RivalCheck::Removals => {}
             Some(subkey @ Subkey { section: Section::Cells(_), .. }) => {
                 let first = Subkey { subtotal: None, ..subkey }.key(&key.parent());
                 let end = || Some(Subkey::end_of_cell(&first));

@@ -258,8 +258,9 @@ fn stored_key(parent: Key) -> impl Strategy<Value = Key> {
 fn write_batch() -> impl Strategy<Value = WriteBatch> {
     let deltas = key()
         .prop_flat_map(|key| (Just(key.clone()), vec((stored_key(key), delta(value())), 1..4)));
-    let check =
-        prop::sample::select(&[RivalCheck::None, RivalCheck::Additions, RivalCheck::All][..]);
+    let check = prop::sample::select(
+        &[RivalCheck::None, RivalCheck::Additions, RivalCheck::Removals, RivalCheck::All][..],
+    );
     (deltas, any::<(Option<u16>, bool)>(), set(), option::of(0..1u64 << 62), check).prop_map(
         |((key, deltas), (owed_to, local), needs, turn, check)| WriteBatch {
             rival_check: if owed_to.is_none() && turn.is_none() { check } else { RivalCheck::None },

@@ -200,11 +200,11 @@ impl Coordinator<'_> {
         // The reply to an overwrite or a renewal tells nothing of the state before it.
         let jobs = jobs.filter(|job| matches!(job.request.form, ReplyForm::Results));
         let checks = jobs.map(|job| {
+            let check = check_for(&job.request.commands.commands, &job.results);
             // The first step of a removal decides its reply. Other replicas may help with the rest.
-            let most = if job.is_continued { RivalCheck::Additions } else { RivalCheck::All };
-            check_for(&job.request.commands.commands, &job.results).min(most)
+            if job.is_continued { check.without_removals() } else { check }
         });
-        checks.max().unwrap_or_default()
+        checks.fold(RivalCheck::None, RivalCheck::and)
     }
 
     /// Checks that the group's batch can meet its level. A read that deletes expired values needs a

@@ -111,6 +111,7 @@ impl Body for WriteBatch {
                 RivalCheck::None => 0,
                 RivalCheck::Additions => 3,
                 RivalCheck::All => 4,
+                RivalCheck::Removals => 5,
             }),
             (Some(member), _) => {
                 out.put_byte(1);
@@ -133,6 +134,7 @@ impl Body for WriteBatch {
             2 => (None, Some(take_turn(fields)?), RivalCheck::None),
             3 => (None, None, RivalCheck::Additions),
             4 => (None, None, RivalCheck::All),
+            5 => (None, None, RivalCheck::Removals),
             _ => return Err(Malformed("a batch of an unknown purpose")),
         };
         let needs = fields.set()?;

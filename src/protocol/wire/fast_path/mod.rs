@@ -384,7 +384,7 @@ impl<'a> BatchRef<'a> {
         let key = key(reader.byte_string().ok()?)?;
         let checks_rivals = match reader.byte().ok()? {
             0 => false,
-            3 | 4 => true,
+            3..=5 => true,
             _ => return None,
         };
         let needs = VersionVectorRef::read(&mut reader)?;

@@ -35,15 +35,37 @@ pub struct WriteBatch {
 
 /// Which changes of the same members and values, unseen by the coordinator, make a command's reply
 /// wrong. Protocol 11 knows only `None`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RivalCheck {
     /// The reply does not depend on the state, or its client accepts that it may be wrong.
     #[default]
     None,
     /// Increments and written members. Removals do not count, because any replica removes what has expired.
     Additions,
-    /// Removals too.
+    /// Only removals, for a write of members that have existed.
+    Removals,
+    /// Both.
     All,
+}
+
+impl RivalCheck {
+    /// The check that finds the rivals of both.
+    #[inline]
+    pub fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (it, RivalCheck::None) | (RivalCheck::None, it) => it,
+            _ if self == other => self,
+            _ => RivalCheck::All,
+        }
+    }
+
+    /// The same check, but no removal is a rival.
+    pub fn without_removals(self) -> Self {
+        match self {
+            RivalCheck::None | RivalCheck::Removals => RivalCheck::None,
+            RivalCheck::Additions | RivalCheck::All => RivalCheck::Additions,
+        }
+    }
 }
 
 /// A generous estimate of what one delta adds to the log besides its key and value.

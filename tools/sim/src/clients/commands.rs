@@ -25,6 +25,9 @@ use crate::mix::{Stage, Target};
 use crate::node::{Node, WALL_START_MS};
 use crate::random::SimRng;
 
+/// For how long after its reply a write may be on its way to the other replicas, without faults.
+const RIVAL_LAG: Duration = Duration::from_millis(100);
+
 /// The driver in the origin of a call, which tells its answer from that of a plain operation.
 pub(crate) const DRIVER: u16 = 1;
 /// The least and greatest TTL, in milliseconds.
@@ -309,7 +312,19 @@ impl Callers {
         if outcome == Outcome::Unknown && call.deed != Deed::Read && call.deed.adds_to().is_none() {
             self.to_repeat.extend(session.map(|session| (session, id)));
         }
-        if outcome != Outcome::Ok && cluster.command_mix().faults_of == crate::Profile::Calm {
+        // A write at level one has its own coordinator, and so may be a rival without any fault.
+        let is_rival = |it: &Call| {
+            it.id != id
+                && it.key == call.key
+                && it.level.is_one()
+                && it.deed != Deed::Read
+                && it.ended >= call.invoked.saturating_sub(RIVAL_LAG)
+        };
+        let may_have_rival = outcome == Outcome::Unknown && cluster.calls.all.iter().any(is_rival);
+        if outcome != Outcome::Ok
+            && !may_have_rival
+            && cluster.command_mix().faults_of == crate::Profile::Calm
+        {
             cluster.violate("refusal", format!("{line} has met no fault"));
         }
         session.into_iter().for_each(|session| self.think(cluster, session));
