@@ -18,7 +18,7 @@ impl WriteAttempt {
     /// The attempt that wrote this value under `dot`, or else deleted.
     #[inline]
     pub fn new(dot: Dot, value: Option<&[u8]>) -> Self {
-        WriteAttempt { dot, checksum: value.map_or(u32::MAX, crc32c::crc32c) }
+        WriteAttempt { dot, checksum: value.map_or(u32::MAX, crate::checksum::crc32c) }
     }
 
     /// Whether it wrote this value, or else deleted.
