@@ -435,8 +435,8 @@ impl Connection {
         frame: &mut Frame<Request>,
         deadlines: Deadlines,
     ) -> Result<SentRequest, SendError> {
-        if let Request::Put(write) = &mut frame.message {
-            write.age_ms = write.age_ms.filter(|_| self.welcome.protocol > PROTOCOL_MIN);
+        if self.welcome.protocol == PROTOCOL_MIN {
+            frame.message.drop_age();
         }
         let permit = match deadlines.exceeds_limit {
             true => None,

@@ -17,7 +17,7 @@ use crate::shard::get::Purpose;
 use crate::shard::get::held::must_stay;
 use crate::shard::in_flight::shown::{Replies, Shown};
 use crate::shard::in_flight::typed::{ReplyForm, Survey, TypedRequest, timeout_ms};
-use crate::shard::put::unmet_with_read;
+use crate::shard::put::{self, unmet_with_read};
 use crate::shard::quorum::zones;
 use crate::shard::replies::ReplyTo;
 
@@ -26,7 +26,7 @@ pub(super) fn announce_delete(core: &mut Core, request: &TypedRequest, dot: Opti
     if let (ReplyForm::Overwrite(write), Some(dot)) = (&request.form, dot)
         && write.put.value.is_none()
     {
-        core.announce_delete(write.put.operation, Token::of(&request.key), dot);
+        put::announce_delete(core, write.put.operation, Token::of(&request.key), dot);
     }
 }
 

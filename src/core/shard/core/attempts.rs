@@ -12,13 +12,11 @@ use std::time::Duration;
 
 use foldhash::HashMap;
 use foldhash::quality::FixedState;
-use ringdove_protocol::causality::Dot;
 use ringdove_protocol::ring::{Epoch, PROTOCOL_MIN, Token};
 use ringdove_protocol::rules::{Rule, holds};
-use ringdove_protocol::wire::{PeerMessage, Recalled, Remember, WriteAttempt};
+use ringdove_protocol::wire::{Recalled, WriteAttempt};
 
 use super::Core;
-use crate::shard::replies::Head;
 
 /// The bytes of one place in a hash table, with its control byte.
 const PLACE_BYTES: u64 = size_of::<(u64, WriteAttempt)>() as u64 + 1;
@@ -120,23 +118,6 @@ impl Core {
         }
     }
 
-    /// Notes a delete without a context, and tells the other replicas of it before they get it. One
-    /// with a context needs none of this, because it removes the same values each time.
-    pub(in crate::shard) fn announce_delete(&mut self, operation: u128, token: Token, dot: Dot) {
-        let Some(view) = self.view.clone().filter(|_| operation != 0) else { return };
-        let attempt = WriteAttempt::new(dot, None);
-        self.note_attempt(operation, token, || attempt);
-        if !self.peers_remember() {
-            return;
-        }
-        for &replica in view.ring.replica_set(token.slot()) {
-            if replica != view.me && view.is_up(replica) {
-                let head = Head::key(token, self.ids.draw());
-                self.send(replica, head, PeerMessage::Remember(Remember { operation, attempt }));
-            }
-        }
-    }
-
     /// Whether all members know the messages about attempts.
     pub(in crate::shard) fn peers_remember(&self) -> bool {
         self.view.as_ref().is_some_and(|view| view.ring.protocol > PROTOCOL_MIN)
@@ -151,7 +132,7 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
-    use ringdove_protocol::causality::Actor;
+    use ringdove_protocol::causality::{Actor, Dot};
 
     use super::*;
 

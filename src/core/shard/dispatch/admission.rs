@@ -139,8 +139,8 @@ impl Shard {
         if request.wait_ms().is_some() && self.core.waits.contains_key(&reply_to) {
             return;
         }
-        if let Request::Put(write) = &mut request {
-            write.age_ms = write.age_ms.filter(|_| self.core.peers_remember());
+        if !self.core.peers_remember() {
+            request.drop_age();
         }
         let scope = self.apply_policy(reply_to, &mut request);
         let token = request.keyed().map_or(head.token, |keyed| Token::of(keyed.key));

@@ -24,6 +24,7 @@
 //! counting of acknowledgements (`quorum`), and waiting for the fsync
 //! (`local_replica::durability`).
 
+mod announce;
 mod batch;
 mod context;
 mod dedup_cache;
@@ -77,6 +78,7 @@ pub(super) use retries::{needs_lookup, take_retry};
 use routes::Routes;
 use send::{Fanout, replicate, send_hint, send_hints_for_late};
 
+pub(super) use announce::announce_delete;
 pub(super) use batch::BatchPlan;
 pub(super) use fast_path::{FastBatch, FastDelete, is_simple_delete};
 pub(super) use uncovered::check_uncovered;
@@ -370,7 +372,7 @@ impl Puts {
         };
         let dot = delta.dots().next().expect("a write has a dot");
         if overwrites && delta.deleted.is_some() {
-            core.announce_delete(operation, token, dot);
+            announce_delete(core, operation, token, dot);
         }
         self.dedup_cache.insert(operation, &put.key, &delta, &core.config);
         let view = core.view.clone().expect("admitted only with a ring");

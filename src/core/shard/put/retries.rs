@@ -113,7 +113,10 @@ pub(in crate::shard) fn needs_lookup(core: &Core, token: Token, write: &Write) -
 /// If an operation is the retry of a conditional write, returns a write that stands for it in a lookup.
 /// The operation then no longer counts as a retry.
 pub(in crate::shard) fn take_retry(core: &Core, operation: &mut Operation) -> Option<Write> {
-    let Action::Commands(commands) = &mut operation.action else { return None };
+    let commands = match &mut operation.action {
+        Action::Commands(commands) => commands,
+        Action::Renew(_) | Action::Watch(_) => return None,
+    };
     let age_ms = core.peers_remember().then_some(commands.age_ms.take()?);
     let Some(Command::SetIf { value, .. }) = commands.commands.first() else { return None };
     let (value, id) = (Some(value.clone()), commands.operation?.get());

@@ -106,6 +106,18 @@ pub struct Hop<'a> {
 }
 
 impl Request {
+    /// Removes the age from the retry of a plain write, because protocol 11 cannot carry it.
+    #[inline]
+    pub fn drop_age(&mut self) {
+        match self {
+            Request::Put(write) => write.age_ms = None,
+            Request::Get(_)
+            | Request::Operation(_)
+            | Request::Question(_)
+            | Request::Cluster(_) => {}
+        }
+    }
+
     /// The fields that a retry or a forwarding node changes. Requests without a key have none.
     #[inline]
     pub fn hop_mut(&mut self) -> Option<Hop<'_>> {

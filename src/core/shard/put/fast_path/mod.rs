@@ -20,6 +20,7 @@ use ringdove_protocol::wire::{
 };
 
 use super::Puts;
+use super::announce::announce_delete;
 use super::routes::{Routes, first_timer};
 use crate::shard::core::Core;
 use crate::shard::core::notifications::PlainWrite;
@@ -328,7 +329,7 @@ impl Puts {
             Some(_) => {
                 core.note_attempt(put.operation, token, || WriteAttempt::new(dot, put.value))
             }
-            None if overwrites => core.announce_delete(put.operation, token, dot),
+            None if overwrites => announce_delete(core, put.operation, token, dot),
             None => {}
         }
         let frame = store(core, (id, token), put, plan, seen);
