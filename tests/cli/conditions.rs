@@ -192,6 +192,10 @@ fn the_minority_of_a_split_refuses_although_its_bucket_is_available() {
 #[test]
 fn a_write_without_an_answer_is_unknown_and_can_be_retried() {
     let (dir, port) = (directory(), Port::open());
+    let peer = Peer::start(dir.path());
+    peer.typed("put other v").with(0);
+    // A node vouches only for attempts that were sent more than a second after it became a replica.
+    std::thread::sleep(std::time::Duration::from_secs(2));
     let unanswered = |words: &[&str]| {
         let mut command = ringdove(words);
         let child = command.args(["-o", "json", "--endpoint", &port.addr()]).spawn();
@@ -208,8 +212,10 @@ fn a_write_without_an_answer_is_unknown_and_can_be_retried() {
     assert!(put.err.contains(&format!("--retry {operation}")), "{}", put.err);
     assert!(port.is_untouched(), "neither was sent again");
 
-    let peer = Peer::start(dir.path());
     let retry = format!("put k v --if-absent --retry {operation}");
+    let later_dir = directory();
+    let started_later = Peer::start(later_dir.path()).typed(&retry).with(5);
+    assert!(started_later.err.contains("cannot tell"), "{}", started_later.err);
     assert_eq!(peer.typed(&retry).with(0).out, peer.typed(&retry).with(0).out);
     peer.typed("put k v --if-absent").with(9);
 
