@@ -61,7 +61,8 @@ pub(super) fn backfill_allowances(
         // It would copy all versions when it is back, whatever room it has. The preparation needs
         // it anyway.
         _ if !view.is_up(member) && is_preparing => 0,
-        _ if !view.is_up(member) => u64::MAX,
+        // It may be back, and a preparation may have begun, before this allowance is renewed.
+        _ if !view.is_up(member) => BACKFILL_BYTES_MIN.div_ceil(writers),
         None => u64::MAX,
         Some(0) => 0,
         Some(room) => (room / divisor).max(BACKFILL_BYTES_MIN).div_ceil(writers),
