@@ -194,8 +194,6 @@ fn a_write_without_an_answer_is_unknown_and_can_be_retried() {
     let (dir, port) = (directory(), Port::open());
     let peer = Peer::start(dir.path());
     peer.typed("put other v").with(0);
-    // A node vouches only for attempts that were sent more than a second after it became a replica.
-    std::thread::sleep(std::time::Duration::from_secs(2));
     let unanswered = |words: &[&str]| {
         let mut command = ringdove(words);
         let child = command.args(["-o", "json", "--endpoint", &port.addr()]).spawn();
@@ -213,6 +211,8 @@ fn a_write_without_an_answer_is_unknown_and_can_be_retried() {
     assert!(port.is_untouched(), "neither was sent again");
 
     let retry = format!("put k v --if-absent --retry {operation}");
+    // The age of a retry leaves out its way to the node, so the start must be later by more than that.
+    std::thread::sleep(std::time::Duration::from_secs(3));
     let later_dir = directory();
     let started_later = Peer::start(later_dir.path()).typed(&retry).with(5);
     assert!(started_later.err.contains("cannot tell"), "{}", started_later.err);

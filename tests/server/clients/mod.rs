@@ -371,6 +371,8 @@ fn a_retry_revives_no_deleted_value_even_after_a_restart() {
         assert_eq!(client.ok(json!({"op": "siblings", "key": key})), json!([]));
     }
     cluster.kill(0);
+    // The age of a retry leaves out its way to the node, so the start must be later by more than that.
+    std::thread::sleep(std::time::Duration::from_secs(3));
     cluster.start_node(0);
     for client in &mut all {
         assert_eq!(client.ok(json!({"op": "siblings", "key": key})), json!([]));

@@ -166,7 +166,18 @@ impl Shard {
         let Some(admitted) = self.reconnect.pass(&mut self.core, &self.forwards, admitted) else {
             return;
         };
-        let Admitted { reply_to, head, request, scope, floor, .. } = admitted;
+        let Admitted { reply_to, head, mut request, scope, floor, arrived } = admitted;
+        // Its replicas may have restarted while a retry has waited here.
+        match &mut request {
+            Request::Put(Write { age_ms, .. }) => {
+                let waited = self.core.now.elapsed.saturating_sub(arrived).as_millis() as u64;
+                *age_ms = age_ms.map(|it| it.saturating_add(waited));
+            }
+            Request::Get(_)
+            | Request::Operation(_)
+            | Request::Question(_)
+            | Request::Cluster(_) => {}
+        }
         let token = head.token;
         self.core.before_request(&request, token.slot());
         let keyed = request.keyed();

@@ -43,8 +43,6 @@ use crate::shard::local_replica::written::{as_written, is_second_write};
 use crate::shard::quorum::zones;
 use crate::shard::replies::{Head, ReplyTo};
 
-/// What is added to the age that a client has stated, for the way from there to the coordinator.
-const TRANSIT_TIME: Duration = Duration::from_secs(1);
 /// How often a lookup checks whether the attempt that it pulls has arrived.
 const PULL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -170,9 +168,10 @@ impl RetryLookup {
             None => {}
         }
         let reach = Duration::from_millis(recalled.map_or(0, |it| it.reach_ms));
-        let reaches_back = self.write.age_ms.is_none_or(|age| {
-            reach >= Duration::from_millis(age) + TRANSIT_TIME + (now - self.began)
-        });
+        let reaches_back = self
+            .write
+            .age_ms
+            .is_none_or(|age| reach >= Duration::from_millis(age) + (now - self.began));
         self.answers.insert(from, Answer { clock, is_catching_up, reaches_back });
     }
 
