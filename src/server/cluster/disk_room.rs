@@ -20,7 +20,7 @@ const IDLE_ROOM_DIVISOR: u64 = 64;
 const BACKFILL_BYTES_MIN: u64 = 512 << 10;
 
 /// By this time after its start, a node has the figures of all members that report any.
-pub(super) const FIRST_REPORTS_TIME: Duration = Duration::from_secs(5);
+pub(super) const FIRST_REPORTS_TIME: Duration = Duration::from_secs(30);
 
 /// How many measurements, one a second, cover the age of a member's figure.
 const MEASUREMENTS: usize = 5;
