@@ -26,7 +26,7 @@ use super::control_disk::ControlDisk;
 use super::control_links::ControlLinks;
 use super::datagrams::{Datagrams, Packet};
 use super::dial::Dialler;
-use super::disk_room::{FIRST_REPORTS_TIME, RecentGrowth, backfill_allowances, within_quota};
+use super::disk_room::{RecentGrowth, backfill_allowances, within_quota};
 use super::hint_notice::HintNotice;
 use super::redis_notices;
 use super::turn_notice::TurnNotice;
@@ -327,11 +327,7 @@ impl ControlLoop {
         }));
         self.hint_notice.update(&self.context);
         self.turn_notice.update(&self.context);
-        // Right after a start, no member has reported its room yet.
-        let unreported = (now < FIRST_REPORTS_TIME).then_some(0);
-        let room = |member| {
-            self.control.disk_room(member).map(|it| it.saturating_sub(growth)).or(unreported)
-        };
+        let room = |member| self.control.disk_room(member).map(|it| it.saturating_sub(growth));
         let shards = self.context.shards;
         let allowances = self.context.view().map(|view| backfill_allowances(&view, shards, room));
         let allowances = Arc::new(allowances.unwrap_or_default());

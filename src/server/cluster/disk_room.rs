@@ -4,7 +4,6 @@
 //! Not here: measuring the free space (`control_disk`), and finding a quota (`storage`).
 
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
 
 use ringdove_protocol::ring::{MemberNumber, View};
 
@@ -18,9 +17,6 @@ const ROOM_DIVISOR: u64 = 6;
 const IDLE_ROOM_DIVISOR: u64 = 64;
 /// The least that they may write in a second while there is any room, so that it is used up in the end.
 const BACKFILL_BYTES_MIN: u64 = 512 << 10;
-
-/// By this time after its start, a node has the figures of all members that report any.
-pub(super) const FIRST_REPORTS_TIME: Duration = Duration::from_secs(30);
 
 /// How many measurements, one a second, cover the age of a member's figure.
 const MEASUREMENTS: usize = 5;
@@ -56,23 +52,39 @@ pub(super) fn backfill_allowances(
 ) -> BTreeMap<MemberNumber, u64> {
     let writers = view.ring.members.len() as u64 * u64::from(shards);
     let is_preparing = view.ring.policies.preparation().is_some();
+    let allowance =
+        |member| allowance(view.is_up(member), room(member), is_preparing).div_ceil(writers);
+    view.ring.members.iter().map(|member| (member.number, allowance(member.number))).collect()
+}
+
+/// How many bytes of missing versions all shards together may write to a member in the next second.
+fn allowance(is_up: bool, room: Option<u64>, is_preparing: bool) -> u64 {
     let divisor = if is_preparing { ROOM_DIVISOR } else { IDLE_ROOM_DIVISOR };
-    let allowance = |member| match room(member) {
+    match (is_up, room) {
         // It would copy all versions when it is back, whatever room it has. The preparation needs
         // it anyway.
-        _ if !view.is_up(member) && is_preparing => 0,
+        (false, _) if is_preparing => 0,
         // It may be back, and a preparation may have begun, before this allowance is renewed.
-        _ if !view.is_up(member) => BACKFILL_BYTES_MIN.div_ceil(writers),
-        None => u64::MAX,
-        Some(0) => 0,
-        Some(room) => (room / divisor).max(BACKFILL_BYTES_MIN).div_ceil(writers),
-    };
-    view.ring.members.iter().map(|member| (member.number, allowance(member.number))).collect()
+        (false, _) => BACKFILL_BYTES_MIN,
+        // A member reports no room in the first second after each of its starts.
+        (true, None) => BACKFILL_BYTES_MIN,
+        (true, Some(0)) => 0,
+        (true, Some(room)) => (room / divisor).max(BACKFILL_BYTES_MIN),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_current_report_of_room_allows_more_than_the_minimum() {
+        let room = Some(6 << 30);
+        assert_eq!([true, false].map(|it| allowance(true, room, it)), [1 << 30, 96 << 20]);
+        assert_eq!([true, false].map(|it| allowance(true, None, it)), [BACKFILL_BYTES_MIN; 2]);
+        assert_eq!([true, false].map(|it| allowance(false, room, it)), [0, BACKFILL_BYTES_MIN]);
+        assert_eq!(allowance(true, Some(0), true), 0);
+    }
 
     #[test]
     fn growth_counts_until_the_members_have_reported_it() {
