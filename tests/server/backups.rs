@@ -310,13 +310,22 @@ fn a_detached_backup_is_a_cluster_of_its_own_whatever_its_seeds() {
     cluster.is_untouched();
     trial.stop();
 
-    // At the address of the member that it was made from, the live members reach it.
+    // In the place of the member that it was made from, the live cluster's clients would reach it.
     cluster.nodes[0].take().unwrap().stop();
-    let config = NodeConfig { listen: cluster.addrs[0], name: Some("n0".to_owned()), ..config };
-    let trial = start_node(config);
+    let (listen, name) = (cluster.addrs[0], Some("n0".to_owned()));
+    let trial = start_node(NodeConfig { listen, name, ..config.clone() });
     cluster.wait_for(1, |status| status.sentences.iter().any(|it| it.contains("another cluster")));
+    eventually("it refuses requests for keys", || {
+        match get(&cluster.client(0), "other", Level::All) {
+            Err(error) if error.to_string().contains("a detached backup needs another") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
+    trial.stop();
+
+    let trial = start_node(config);
     assert_eq!(
-        (cluster.read(0, "cart"), cluster.read(0, "other")),
+        (cluster.read(3, "cart"), cluster.read(3, "other")),
         (vec![], vec!["tea".to_owned()])
     );
     trial.stop();

@@ -46,7 +46,8 @@ impl Shard {
             return Err(FailureReason::other(
                 FailureCode::NotReady,
                 "this node is a cluster of its own, in the place of a member of another, and has probably lost its \
-                 data directory; nothing was done; start it on that directory, or on an empty one with --seeds",
+                 data directory; nothing was done; start it on that directory, or on an empty one with --seeds; a detached \
+                 backup needs another address",
             ));
         }
         Ok(())
