@@ -8,8 +8,9 @@ use ringdove_protocol::wire::{
     KeepHint, Payload, PeerMessage, Relay, RivalCheck, Store, StoreReason, WriteBatch,
 };
 
+use super::progress::ack_counts;
 use super::routes::Routes;
-use super::{AckState, PutRequest, ack_counts, delta_bytes};
+use super::{AckState, PutRequest, delta_bytes};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::Ready;
 use crate::shard::replies::Head;
