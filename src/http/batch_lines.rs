@@ -247,6 +247,17 @@ mod tests {
     }
 
     #[test]
+    fn a_line_with_an_idempotency_key_may_state_its_age() {
+        let line = |fields| read(&format!(r#"{{"op":"put","key":"k","value":"v",{fields}}}"#));
+        let Ok(Request::Put(write)) = line(r#""idempotency_key":"a","idempotency_age_ms":1500"#)
+        else {
+            panic!("a write")
+        };
+        assert_eq!((write.put.again, write.age_ms), (true, Some(1_500)));
+        assert!(line(r#""idempotency_age_ms":1500"#).is_err());
+    }
+
+    #[test]
     fn a_line_is_a_request() {
         let Ok(Request::Get(ringdove_protocol::wire::Read { get, .. })) =
             read(r#"{"op":"get","key":"k","floor":"AQL_"}"#)

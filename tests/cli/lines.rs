@@ -57,6 +57,28 @@ fn a_line_stays_unknown_if_its_retries_are_refused() {
 }
 
 #[test]
+fn a_retried_line_states_an_age_once_an_attempt_may_have_taken_effect() {
+    let dir = directory();
+    let file = dir.path().join("lines.tsv");
+    std::fs::write(&file, "a\t1\n").expect("written");
+    let port = Port::open();
+    let (file, addr) = (file.to_str().expect("UTF-8"), port.addr());
+    let put = ringdove(&["put", "--lines", file, "--endpoint", &addr]).spawn();
+    let mut node = port.accept();
+    let Response::PutReply(reply) = written() else { panic!("the reply to a put") };
+    let unknown = Response::PutReply(PutReply { outcome: Outcome::Unknown, ..reply });
+    let busy = Response::Failure(FailureReason::other(FailureCode::Overloaded, "later"));
+    let have_age = [busy, unknown, written()].map(|reply| {
+        let request = node.request();
+        node.reply(&request, reply);
+        let Request::Put(write) = &request.message else { panic!("a put, not {request:?}") };
+        write.age_ms.is_some()
+    });
+    assert_eq!(have_age, [false, false, true]);
+    Ended::of(put.expect("it runs").wait_with_output().expect("it ends")).with(0);
+}
+
+#[test]
 fn a_load_says_at_once_that_the_disk_is_full_and_where_to_go_on() {
     let dir = directory();
     let file = dir.path().join("lines.tsv");

@@ -1,7 +1,7 @@
 //! The workers of a bulk command: they send the requests of each line, retry where that may help,
 //! and report the outcome.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -308,12 +308,17 @@ impl Worker {
         done: &Sender<WorkerEvent>,
     ) -> LineOutcome {
         let request = &request;
+        // When the first attempt was sent that may have taken effect. The replicas need not remember
+        // those that were refused.
+        let in_doubt_since = &OnceLock::<Instant>::new();
         let attempt = |attempt: u32| async move {
+            let began = Instant::now();
             // Every attempt has the same operation ID, so a retried write never shows twice.
             let request = match request {
                 Request::Put(write) => {
                     let Some(mut write) = expiry::attempt(write, expiry) else { return Ok(None) };
                     write.put.again = attempt > 1;
+                    write.age_ms = in_doubt_since.get().map(|it| it.elapsed().as_millis() as u64);
                     Request::Put(write)
                 }
                 Request::Get(_)
@@ -321,7 +326,11 @@ impl Worker {
                 | Request::Cluster(_)
                 | Request::Operation(_) => request.clone(),
             };
-            match self.client.execute(request).await {
+            let answer = self.client.execute(request).await;
+            if answer.as_ref().is_err_and(RequestError::may_have_applied) {
+                in_doubt_since.get_or_init(|| began);
+            }
+            match answer {
                 Err(RequestError::Refused(FailureReason::WrongType { data_type, .. })) => {
                     Ok(Some(Err(Some(data_type))))
                 }
