@@ -141,28 +141,16 @@ impl<'a> Replica<'a> {
             || !holds(Rule::ConfirmNoOp)
     }
 
-    /// Whether the verdict tells which of the local writes the asked replicas have, or the read may go
-    /// back. A replica that it does not list has the slot as it was here when the confirmation began.
+    /// Whether a read may be answered at once: its slot is the same on this disk and on those of the
+    /// asked replicas, or the read may go back. A request waits until a majority has what it shows.
     #[inline]
-    fn knows_replicas(&self, verdict: &Verdict) -> bool {
-        let (core, slot) = (&self.shard.core, self.command.token.slot());
-        let (level, options) = (self.command.terms.read, self.command.terms.options());
-        let lists_all = || {
-            let needed = core.replicas.others(slot).and_then(|it| it.needed_for(level, options));
-            needed.is_some_and(|it| verdict.other_clocks(slot).count() + 1 >= it)
-        };
-        !core.has_changed_after(slot, verdict.durable)
-            || lists_all()
-            || !must_stay(core, slot, level, options)
-    }
-
-    /// Whether the asked replicas have all of the command's slot, including the pages of a pull that has
-    /// not ended, or the read may go back.
-    fn replicas_have_slot(&self, verdict: &Verdict) -> bool {
+    fn may_show(&self, verdict: &Verdict, is_typed: bool) -> bool {
         let (core, slot) = (&self.shard.core, self.command.token.slot());
         let terms = self.command.terms;
-        verdict.other_clocks(slot).all(|theirs| core.store.clock(slot).is_within(theirs))
-            && self.shard.anti_entropy.unfinished_pull(slot).is_none()
+        !core.has_changed_after(slot, verdict.durable)
+            && verdict.other_clocks(slot).next().is_none()
+            // The pages so far may have split a write of several members.
+            && (!is_typed || self.shard.anti_entropy.unfinished_pull(slot).is_none())
             || !must_stay(core, slot, terms.read, terms.options())
     }
 
@@ -375,7 +363,8 @@ impl ConfirmedReplica for Replica<'_> {
     }
 
     fn get(&mut self, key: &[u8]) -> Option<PlainKey<'_>> {
-        let verdict = self.confirmed().filter(|it| self.may_use(key) && self.knows_replicas(it))?;
+        let verdict =
+            self.confirmed().filter(|it| self.may_use(key) && self.may_show(it, false))?;
         // The look-up comes first, because it loads the key.
         let plain = self.find_plain(key, verdict)?;
         if self.shard.core.store.is_typed(self.command.token, key) {
@@ -407,9 +396,7 @@ impl ConfirmedReplica for Replica<'_> {
         }
         let is_typed = store.is_typed(token, bytes);
         match Action::of(commands) {
-            // A request waits until a majority has what it shows.
-            Action::Read if !self.knows_replicas(verdict) => return None,
-            Action::Read if is_typed && !self.replicas_have_slot(verdict) => return None,
+            Action::Read if !self.may_show(verdict, is_typed) => return None,
             Action::ReadAndExpire if is_typed => return None,
             Action::ReadAndExpire => self.check_reply_size(bytes, verdict)?,
             // These do not replace the value, so siblings and read repair are left to a request.

@@ -11,6 +11,7 @@ use super::Coordinator;
 use super::group::{Group, Job, OpenSurvey, Stage};
 use super::no_op::may_find_nothing;
 use crate::shard::get::Purpose;
+use crate::shard::get::held::must_stay;
 use crate::shard::in_flight::typed::{ReplyForm, Survey, Terms, TypedRequest, timeout_ms};
 use crate::shard::replies::ReplyTo;
 
@@ -117,7 +118,9 @@ impl Coordinator<'_> {
         if level == Level::All && group.jobs.iter().any(is_sweep) {
             group.stabilises = Some(self.core.store.clock(token.slot()).clone());
         }
-        let synced = group.jobs.iter().any(|job| may_find_nothing(&job.request.commands));
+        let is_read = group.terms.write.is_none() && group.turn.is_none();
+        let synced = group.jobs.iter().any(|job| may_find_nothing(&job.request.commands))
+            || is_read && must_stay(self.core, token.slot(), group.terms.read, group.terms.options);
         let floor = group.stabilises.clone().unwrap_or_default();
         let open = OpenSurvey { key: group.key.clone(), terms: group.terms, next: None };
         self.state.surveys.insert((token, id), open);

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use ringdove_protocol::ring::{MemberNumber, SLOTS, Token};
 use ringdove_protocol::wire::{Clocks, PeerMessage, Response};
 
+use crate::shard::flow_control::shared_limit::Claim;
 use crate::shard::in_flight::continuations::AfterFsync;
 use crate::shard::in_flight::reply_to::{Head, ReplyTo};
 use crate::storage::Batch;
@@ -78,8 +79,9 @@ impl Unsynced {
 pub(in crate::shard) enum DeferredAnswer {
     /// The response to a client's request.
     Response(ReplyTo, Token, Response),
-    /// This replica's answer to a member that has asked for its copy of a key.
-    Copy(MemberNumber, Head, PeerMessage),
+    /// This replica's answer to a member that has asked for its copy of a key, and the memory for its
+    /// values if they are large.
+    Copy(MemberNumber, Head, PeerMessage, Option<Claim>),
     /// This replica's answer to a member's write, which may count for the level of that write.
     Vote(MemberNumber, Head, PeerMessage),
     /// This replica's answer to a member that confirms slots.

@@ -174,6 +174,7 @@ impl Shard {
             }
             AfterFsync::SerialLocalAck(id) => self.after_fsync(AfterFsync::LocalAck(id), durable),
             AfterFsync::Answer(id) => core.on_answer_durable(id, durable),
+            AfterFsync::Held(id) => self.gets.held.on_local_fsync(core, id, durable),
             AfterFsync::FoldReport(id) => {
                 self.anti_entropy.folding.send_fold_report(core, id, durable)
             }

@@ -143,12 +143,14 @@ pub(super) fn reply_get(
     let is_synced = get.wants_synced();
     if source == Source::Owners && must_stay(core, get.slot(), get.level, get.options) {
         let mut shown = Shown { plain: joined.clone(), clock: DotSet::EMPTY };
-        // A replica that never had the value does not show that it lacks the delete.
-        if joined.values.is_empty() {
-            get.clocks.values().for_each(|clock| shown.clock.union(clock));
-        }
-        let has_it =
-            |it: &MemberNumber| get.counts(*it) && shown.is_on(&get.answers[it], &get.clocks[it]);
+        // A replica that never had a value does not show that it lacks the delete of that value.
+        get.clocks.values().for_each(|clock| shown.clock.union(clock));
+        // The other replicas have answered only after their fsync.
+        let has_it = |it: &MemberNumber| {
+            get.counts(*it)
+                && shown.is_on(&get.answers[it], &get.clocks[it])
+                && (!core.is_me(*it) || core.has_stored(get.local_batch))
+        };
         let holders = get.answers.keys().copied().filter(has_it).collect();
         let (token, key, deadline) = (get.token, get.key.clone(), get.deadline);
         let to_send = vec![(reply_to, reply)];

@@ -12,7 +12,8 @@ use ringdove_protocol::causality::{Dot, Seen};
 use ringdove_protocol::ring::{MemberNumber, Slot, View};
 use ringdove_protocol::wire::{Fetch, Options, PeerMessage};
 
-use super::GetRequest;
+use super::held::must_stay;
+use super::{GetRequest, Purpose};
 use crate::shard::core::Core;
 use crate::shard::flow_control::latency::Timed;
 use crate::shard::quorum::zones;
@@ -52,7 +53,9 @@ fn send_fetch(core: &mut Core, id: u64, get: &mut GetRequest, replica: MemberNum
     let readable = get.local.dots().filter(|dot| !get.unreadable.contains(dot));
     let have: BTreeSet<Dot> = readable.chain(get.values.keys().copied()).collect();
     let have = have.into_iter().chain(get.local.renewals().dots()).collect();
-    let synced = get.wants_synced();
+    let is_shown = matches!(get.purpose, Purpose::Show | Purpose::ShowPlain);
+    let synced =
+        get.wants_synced() || is_shown && must_stay(core, get.slot(), get.level, get.options);
     let fetch = Fetch {
         key: get.key.clone(),
         have,
@@ -70,6 +73,7 @@ fn send_fetch(core: &mut Core, id: u64, get: &mut GetRequest, replica: MemberNum
 pub(super) fn read_local(core: &Core, get: &mut GetRequest) {
     let (slot, me) = (get.token.slot(), core.me());
     get.local = core.local_entry(slot, &get.key);
+    get.local_batch = core.last_change(slot);
     let seen = Seen::of(&get.local.clone().map(|_, _| ()), core.store.clock(slot));
     get.answers.insert(me, seen);
     get.clocks.insert(me, core.store.clock(slot).clone());

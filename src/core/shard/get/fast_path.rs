@@ -3,7 +3,7 @@
 //! It applies when at most one other replica must be asked, and both replicas have the same value
 //! or none. A value with a renewed TTL qualifies if it has one renewal, and the other replica knows
 //! of no other. The survey of a typed request is such a read too, and ends here unless the other
-//! replica's clock is ahead.
+//! replica's clock is ahead. A quorum read also needs equal clocks, and the slot on both disks.
 //!
 //! Invariant: a read does exactly what it would do as a [`GetRequest`]. It becomes one as soon as
 //! the other replica has another value, is overdue or declines, or a new view arrives. Not here: the
@@ -21,6 +21,7 @@ use ringdove_protocol::ring::{MemberNumber, Token};
 use ringdove_protocol::wire::{FetchRef, FetchedRef, GetRef, Header, Kind, Level, Options};
 
 use super::expired::ExpiryState;
+use super::held::must_stay;
 use super::short::Patience;
 use super::{GetRequest, Gets, Purpose};
 use crate::shard::core::Core;
@@ -32,7 +33,7 @@ use crate::shard::in_flight::send_buffer::To;
 use crate::shard::in_flight::typed::{Agreement, Survey};
 use crate::shard::quorum::zones::replicas_in_scope;
 use crate::shard::replies::ReplyTo;
-use crate::storage::{ValuePointer, VictimSegments};
+use crate::storage::{Batch, ValuePointer, VictimSegments};
 
 /// How many buffers of finished reads are kept for reuse.
 const POOLED_BUFFERS_MAX: usize = 1024;
@@ -69,6 +70,8 @@ struct LocalRead {
     renewal: Option<Box<(Dot, Renewal)>>,
     /// Whether the other replica answers only when the slot is durable.
     synced: bool,
+    /// The batch with the latest local change of the slot when the read began.
+    local_batch: Batch,
     agreement: Agreement,
     /// For a survey, the other replica if it has the local clock.
     equal: Option<MemberNumber>,
@@ -112,6 +115,11 @@ impl Gets {
         if !(1..=2).contains(&needed) || needed > others.up().len() + 1 || core.is_recovering() {
             return false;
         }
+        let stays =
+            !matches!(reply_to, ReplyTo::Group(_)) && must_stay(core, slot, get.level, options);
+        if stays && needed == 1 && !core.is_durable(slot) {
+            return false;
+        }
         let others = others.in_read_order(&core.peers, core.now.elapsed);
         // The look-up gives up on siblings and on residual contexts, which need a real join.
         let found = match reply_to {
@@ -148,7 +156,8 @@ impl Gets {
             answered,
             value,
             renewal,
-            synced,
+            synced: synced || stays,
+            local_batch: core.last_change(slot),
             agreement: Agreement { replicas: 1, durable: core.durable_batch() },
             equal: None,
         };
@@ -230,11 +239,12 @@ impl Gets {
         }
         let needs_more = match get.read.reply_to {
             ReplyTo::Group(_) => !fetched.clock.is_below(core.store.clock(get.read.token.slot())),
-            // One of the two may lack the delete, and a value that a third replica still shows.
+            // One of the two may lack a delete, and a value that a third replica still shows.
             _ => {
                 fetched.has_subkeys
-                    || fetched.value.is_none()
-                        && fetched.clock.as_bytes() != get.key_and_clock().1.as_bytes()
+                    || get.read.synced
+                        && (fetched.clock.as_bytes() != get.key_and_clock().1.as_bytes()
+                            || !core.has_stored(get.read.local_batch))
             }
         };
         if needs_more {
@@ -281,6 +291,7 @@ impl Gets {
             value,
             renewal,
             synced,
+            local_batch,
             agreement,
             equal: _,
         } = get.read;
@@ -322,6 +333,7 @@ impl Gets {
             answers: BTreeMap::from([(me, Seen::of(&local.clone().map(|_, _| ()), &clock))]),
             clocks: BTreeMap::from([(me, clock)]),
             local,
+            local_batch,
             unreadable: BTreeSet::new(),
             pending: asked.iter().copied().collect(),
             untried: others.iter().copied().collect(),

@@ -36,7 +36,10 @@ pub(super) fn answer_fetch(
         core.send(from, head, PeerMessage::Declined(Decline::NotMine));
         return None;
     }
-    if core.loads.len() >= core.config.loads_max {
+    let may_wait_for_fsync = core.unsynced.answers.len() < core.config.unsynced_max;
+    if core.loads.len() >= core.config.loads_max
+        || fetch.synced && !core.is_durable(head.slot) && !may_wait_for_fsync
+    {
         core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
         return None;
     }
@@ -153,7 +156,6 @@ pub(in crate::shard) fn send_fetched(
         clock,
         entry,
     } = fetching;
-    core.room.fetched_bytes -= memory.map_or(0, |it| it.bytes());
     let message = if whole {
         // The replica may have caught up during the disk read, but this answer holds older data.
         let recovering = recovering || core.is_catching_up(head.slot, head.scope);
@@ -166,8 +168,9 @@ pub(in crate::shard) fn send_fetched(
     };
     // The coordinator will take the answer as proof that the data is on this disk.
     if synced && !core.is_durable(head.slot) {
-        core.answer_when_synced(DeferredAnswer::Copy(to, head, message));
+        core.answer_when_synced(DeferredAnswer::Copy(to, head, message, memory));
     } else {
+        core.room.fetched_bytes -= memory.map_or(0, |it| it.bytes());
         core.send(to, head, message);
     }
 }

@@ -1,4 +1,5 @@
-//! Holds the reply to a quorum read until a majority has what it shows, so that no later one goes back.
+//! Holds the reply to a quorum read until a majority has stored what it shows, so that no later one
+//! goes back, even after a crash.
 //!
 //! A read may meet a write that is still in flight, or whose outcome is unknown. Its reply is then
 //! fixed, and the replicas are polled until enough of them have that write. It usually arrives by
@@ -11,20 +12,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ringdove_protocol::causality::Seen;
-use ringdove_protocol::ring::{Epoch, MemberNumber, Scope, Slot, View};
+use ringdove_protocol::ring::{Epoch, MemberNumber, Scope, Slot};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
-    CommandResult, Fetch, Fetched, Level, Options, Payload, PeerMessage, Response, UnmetLevel,
-    WriteBatch, literal,
+    CommandResult, FailureReason, Fetch, Fetched, Level, Options, Payload, PeerMessage, Response,
+    UnmetLevel, WriteBatch, literal,
 };
 
 use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
-use crate::shard::in_flight::continuations::Ready;
+use crate::shard::in_flight::continuations::{AfterFsync, Ready};
 use crate::shard::in_flight::shown::Replies;
 use crate::shard::in_flight::waiting::Waiting;
 use crate::shard::quorum::zones;
 use crate::shard::replies::Head;
+use crate::storage::Batch;
 
 /// The first interval between two polls. It doubles each time, up to [`POLL_INTERVAL_MAX`].
 const POLL_INTERVAL_FIRST: Duration = Duration::from_millis(2);
@@ -35,8 +37,8 @@ const CROSSING_TIME: Duration = Duration::from_millis(500);
 /// Whether a read is promised that no later one of this kind returns an older state.
 #[inline]
 pub(in crate::shard) fn must_stay(core: &Core, slot: Slot, level: Level, options: Options) -> bool {
-    let has_others = |view: &View| view.ring.replica_set(slot).len() > 1;
-    core.view.as_ref().is_some_and(|it| has_others(it) && zones::is_exact(it, slot, level, options))
+    !level.is_one()
+        && core.view.as_ref().is_some_and(|it| zones::is_exact(it, slot, level, options))
         && holds(Rule::ReadsStay)
 }
 
@@ -48,6 +50,12 @@ impl Replies {
         }
         self.release(core);
         None
+    }
+
+    fn refuse(self, core: &mut Core, reason: &FailureReason) {
+        for (reply_to, _) in self.to_send {
+            core.refuse(reply_to, self.token, reason.clone());
+        }
     }
 
     fn release(self, core: &mut Core) {
@@ -76,6 +84,8 @@ pub(in crate::shard) struct Held {
     lagging: BTreeSet<MemberNumber>,
     /// A replica that has the state, whether or not it counts.
     source: Option<MemberNumber>,
+    /// The batch whose fsync makes this replica a holder, once it has the state.
+    here_with: Option<Batch>,
     interval: Duration,
 }
 
@@ -97,14 +107,19 @@ impl HeldReplies {
             pending: BTreeSet::new(),
             lagging: BTreeSet::new(),
             source,
+            here_with: None,
             interval,
         };
-        if held.is_on_majority(core) {
+        let id = core.ids.draw();
+        if held.is_on_majority(core, id) {
             return held.replies.release(core);
         }
-        let id = core.ids.draw();
         let bytes = held.replies.to_send.iter().map(|(_, it)| bytes_of(it) as u64).sum();
-        held.poll(core, id);
+        // If only the local fsync is missing, nobody is asked unless that takes long.
+        let expected = held.replies.holders.len() + usize::from(held.awaits_local_fsync(core));
+        if expected < majority(core, held.replies.token.slot()) {
+            held.poll(core, id);
+        }
         self.waiting.insert(
             id,
             held.replies.deadline.min(core.now.elapsed + interval),
@@ -133,6 +148,18 @@ impl HeldReplies {
             }
         }
         self.advance(core, id, held);
+    }
+
+    /// Handles the end of the local fsync that held replies have waited for.
+    pub(in crate::shard) fn on_local_fsync(&mut self, core: &mut Core, id: u64, is_durable: bool) {
+        let Some(held) = self.waiting.take(id) else { return };
+        let slot = held.replies.token.slot();
+        let replicas = core.view.as_ref().map_or(0, |view| view.ring.replica_set(slot).len());
+        if is_durable || replicas > majority(core, slot) {
+            return self.advance(core, id, held);
+        }
+        self.waiting.remove(id);
+        held.replies.refuse(core, &FailureReason::NotDurable);
     }
 
     /// Polls again, and has the replicas pull the slot that still lack the state.
@@ -172,9 +199,10 @@ impl HeldReplies {
         if std::mem::replace(&mut held.epoch, epoch) != epoch {
             held.replies.holders.clear();
             held.pending.clear();
+            held.here_with = None;
             id = self.waiting.change_id(id, core.ids.draw());
         }
-        if !held.is_on_majority(core) {
+        if !held.is_on_majority(core, id) {
             return Some((id, held));
         }
         self.waiting.remove(id);
@@ -215,16 +243,28 @@ impl Held {
         shown.is_on(&Seen::of(&entry.map(|_, _| ()), clock), clock)
     }
 
-    fn is_on_majority(&mut self, core: &mut Core) -> bool {
+    fn awaits_local_fsync(&self, core: &Core) -> bool {
+        self.here_with.is_some_and(|batch| !core.has_stored(batch))
+    }
+
+    /// Counts this replica if it has stored the state, and returns whether the holders are a majority.
+    fn is_on_majority(&mut self, core: &mut Core, id: u64) -> bool {
         let (slot, me) = (self.replies.token.slot(), core.me());
         let needed = majority(core, slot);
         if self.replies.holders.len() < needed
             && !self.replies.holders.contains(&me)
             && counts(core, slot, me)
             && !core.is_catching_up(slot, Scope::Cluster)
-            && self.is_here(core)
         {
-            self.replies.holders.insert(me);
+            if self.here_with.is_none() && self.is_here(core) {
+                self.here_with = Some(core.last_change(slot));
+                if self.awaits_local_fsync(core) {
+                    core.when_synced(AfterFsync::Held(id));
+                }
+            }
+            if self.here_with.is_some_and(|batch| core.has_stored(batch)) {
+                self.replies.holders.insert(me);
+            }
         }
         self.replies.holders.len() >= needed
     }
@@ -238,14 +278,7 @@ impl Held {
                 replica != view.me && view.is_up(replica) && !holders.contains(&replica);
             if is_wanted && self.pending.insert(replica) {
                 let have = shown.plain.dots().collect();
-                let fetch = Fetch {
-                    key: key.clone(),
-                    have,
-                    synced: false,
-                    local: false,
-                    digest: true,
-                    operation: None,
-                };
+                let fetch = Fetch { have, synced: true, digest: true, ..Fetch::of(key.clone()) };
                 core.send(replica, Head::key(*token, id), PeerMessage::Fetch(fetch));
             }
         }
@@ -273,11 +306,9 @@ impl Held {
     }
 
     fn fail(self, core: &mut Core) {
-        let Replies { token, to_send, holders, .. } = self.replies;
-        let (answered, needed) = (holders.len(), majority(core, token.slot()));
+        let answered = self.replies.holders.len();
+        let needed = majority(core, self.replies.token.slot());
         let reason = literal::TooFewAnswers { answered, needed, catching_up: 1 }.build();
-        for (reply_to, _) in to_send {
-            core.refuse(reply_to, token, reason.clone().with_unmet_level(UnmetLevel::Read));
-        }
+        self.replies.refuse(core, &reason.with_unmet_level(UnmetLevel::Read));
     }
 }

@@ -13,7 +13,7 @@
 //!
 //! - The reply shows one value for each operation ID. Its context covers exactly the values shown
 //!   and what they had replaced.
-//! - The reply to a quorum read leaves only when a majority has the state that it shows (`held`).
+//! - The reply to a quorum read leaves only when a majority has stored the state that it shows (`held`).
 //! - Every answer that arrives is used for read repair, even after the reply.
 //! - A read with a floor is answered only when the answering replicas together have seen all of it.
 //!   At level all, each replica must have all of it on disk.
@@ -135,6 +135,8 @@ pub(super) struct GetRequest {
     hedge_delay: Duration,
     /// The local entry, as it was last read.
     local: Entry<ValuePointer>,
+    /// The batch with the latest change of the slot at that time.
+    local_batch: Batch,
     /// The local values that cannot be read from the disk.
     unreadable: BTreeSet<Dot>,
     /// The replicas that were asked and have not answered yet.
@@ -349,6 +351,7 @@ impl Gets {
             hedge_delay_max,
             hedge_delay,
             local: Entry::default(),
+            local_batch: Batch::default(),
             unreadable: BTreeSet::new(),
             pending: BTreeSet::new(),
             untried: untried.into(),

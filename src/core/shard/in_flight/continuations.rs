@@ -97,6 +97,8 @@ pub(in crate::shard) enum AfterFsync {
     SerialLocalAck(u64),
     /// Send the deferred answer with this number.
     Answer(u64),
+    /// Count the local replica for the held replies with this ID.
+    Held(u64),
     /// Send a peer this replica's dots of retired actors.
     FoldReport(u64),
     /// Tell the node whether actors may be retired.
@@ -118,7 +120,8 @@ impl AfterFsync {
             AfterFsync::HintKept(..)
             | AfterFsync::Voted(..)
             | AfterFsync::LocalAck(_)
-            | AfterFsync::Answer(_) => true,
+            | AfterFsync::Answer(_)
+            | AfterFsync::Held(_) => true,
             AfterFsync::Stored(..)
             | AfterFsync::SerialVoted(..)
             | AfterFsync::SerialLocalAck(_)

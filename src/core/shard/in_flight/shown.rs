@@ -17,8 +17,8 @@ use super::reply_to::ReplyTo;
 pub(in crate::shard) struct Shown {
     /// The plain values and their renewals.
     pub(in crate::shard) plain: Seen<()>,
-    /// The dots that a replica needs as well, because any of them may have changed the key without
-    /// leaving a plain value.
+    /// The dots that a replica needs as well, because any of them may have deleted a value that
+    /// neither this state nor that replica shows, or changed a member.
     pub(in crate::shard) clock: DotSet,
 }
 
@@ -49,6 +49,6 @@ pub(in crate::shard) struct Replies {
     /// Whether they also wait for the local fsync.
     pub(in crate::shard) is_synced: bool,
     pub(in crate::shard) deadline: Duration,
-    /// The replicas that count, and are known to have the state.
+    /// The replicas that count, and are known to have the state on their disks.
     pub(in crate::shard) holders: BTreeSet<MemberNumber>,
 }

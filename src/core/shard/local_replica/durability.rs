@@ -40,13 +40,25 @@ impl Core {
     /// Whether a slot has changed after this batch.
     #[inline]
     pub(in crate::shard) fn has_changed_after(&self, slot: Slot, batch: Batch) -> bool {
-        self.unsynced.changed_in[usize::from(slot.number())] > batch.0
+        self.last_change(slot) > batch
+    }
+
+    /// The batch with the latest change of a slot.
+    #[inline]
+    pub(in crate::shard) fn last_change(&self, slot: Slot) -> Batch {
+        Batch(self.unsynced.changed_in[usize::from(slot.number())])
+    }
+
+    /// Whether the changes in this batch may be acknowledged.
+    #[inline]
+    pub(in crate::shard) fn has_stored(&self, batch: Batch) -> bool {
+        batch <= self.durable_batch() || !holds(Rule::ConfirmDurably)
     }
 
     /// Whether all changes of a slot may be acknowledged.
     #[inline]
     pub(in crate::shard) fn is_durable(&self, slot: Slot) -> bool {
-        !self.has_changed_after(slot, self.durable_batch()) || !holds(Rule::ConfirmDurably)
+        self.has_stored(self.last_change(slot))
     }
 
     /// Runs a continuation once everything staged so far is durable, or once it is known that it
@@ -85,6 +97,9 @@ impl Core {
     /// Sends a deferred answer, or an error if its data will never be durable.
     pub(in crate::shard) fn on_answer_durable(&mut self, id: u64, durable: bool) {
         let Some(answer) = self.unsynced.answers.remove(&id) else { return };
+        if let DeferredAnswer::Copy(.., Some(memory)) = &answer {
+            self.room.fetched_bytes -= memory.bytes();
+        }
         match answer {
             DeferredAnswer::Response(reply_to, token, response) if durable => {
                 self.reply(reply_to, token, response);
@@ -92,7 +107,7 @@ impl Core {
             DeferredAnswer::Response(reply_to, token, _) => {
                 self.refuse(reply_to, token, FailureReason::NotDurable);
             }
-            DeferredAnswer::Copy(member, head, _)
+            DeferredAnswer::Copy(member, head, ..)
             | DeferredAnswer::Vote(member, head, _)
             | DeferredAnswer::Confirmed(member, head, _)
                 if !durable =>
@@ -103,7 +118,7 @@ impl Core {
             DeferredAnswer::Vote(member, head, _) if self.has_no_vote(head.slot, head.scope) => {
                 self.send(member, head, PeerMessage::Declined(Decline::Unsettled));
             }
-            DeferredAnswer::Copy(member, head, message)
+            DeferredAnswer::Copy(member, head, message, _)
             | DeferredAnswer::Vote(member, head, message) => self.send(member, head, message),
             DeferredAnswer::Confirmed(member, head, clocks) => {
                 self.send(member, head, BatchedMessage::Confirmed(clocks));

@@ -35,8 +35,6 @@ pub(crate) struct Circumstances<'a> {
     pub(crate) mix: &'a CommandMix,
     /// Whether no disk has lost fsynced data.
     pub(crate) disks_kept: bool,
-    /// Whether a process has ended without storing all that it had applied.
-    pub(crate) has_crashed: bool,
     /// Whether actor IDs are retired, so that subtotals are inherited.
     pub(crate) inherits: bool,
 }
@@ -172,7 +170,7 @@ impl<'a> OfKey<'a> {
 
     /// Whether a call has only read, and has been answered with a state that a majority has.
     fn stays(&self, call: &Call) -> bool {
-        call.deed == Deed::Read && !call.options.available && !self.run.has_crashed
+        call.deed == Deed::Read && !call.options.available
     }
 
     fn follows(&self, later: &Call, earlier: &Call) -> bool {

@@ -159,7 +159,6 @@ pub(super) mod tests {
                 final_reads: &[],
                 renewals: &self.renewals,
                 disks_kept: true,
-                has_crashed: false,
                 replica_set: self.replica_set,
                 records_losses: false,
             };

@@ -150,8 +150,6 @@ pub(crate) struct Evidence<'a> {
     pub(crate) renewals: &'a Observed,
     /// Whether no disk lost fsynced data.
     pub(crate) disks_kept: bool,
-    /// Whether a process has ended without storing all that it had applied.
-    pub(crate) has_crashed: bool,
     /// How many replicas a slot has, if that never changes.
     pub(crate) replica_set: Option<usize>,
     /// Whether the history's handovers name every loss that ends a promise.

@@ -1,9 +1,7 @@
 //! A quorum read never goes back behind an earlier one, whatever becomes of the writes that it saw.
 //!
 //! The later read shows each value of the earlier one, or a write that had seen it. And it shows no
-//! acknowledged value if the earlier one has found the key deleted.
-//!
-//! Histories in which a process has crashed are not checked, because a read does not wait for fsyncs.
+//! acknowledged value that the earlier one has found deleted.
 
 use ringdove_protocol::wire::Source;
 
@@ -22,7 +20,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
     };
     let reads = Vec::from_iter(history.ops.iter().filter(is_exact));
     let mut found = Vec::new();
-    for later in reads.iter().filter(|_| evidence.disks_kept && !evidence.has_crashed) {
+    for later in reads.iter().filter(|_| evidence.disks_kept) {
         let (graph, returned) = (&evidence.graphs[later.key], later.returned.expect("it is done"));
         let writes = graph.writes().iter().map(|op| history.op(*op));
         let deletes = writes.filter(|op| may_be_missed(op, later, returned));
@@ -31,7 +29,7 @@ pub(super) fn check(evidence: &Evidence<'_>, counts: &mut Counts) -> Vec<Violati
         for earlier in reads.iter().filter(|it| it.key == later.key && is_before(it, later)) {
             counts.read_pairs += 1;
             let was_deleted = |write: &Op| {
-                earlier.shown.is_empty()
+                !earlier.shown.contains(&write.id)
                     && !write.may_go_on()
                     && is_before(write, earlier)
                     && history.must_meet(write, earlier)

@@ -15,11 +15,6 @@ use crate::history::{Kind, Op, OpId};
 use crate::node::{Node, WALL_START_MS};
 
 impl Cluster {
-    /// Whether a process may have ended without storing all that it had applied.
-    pub(crate) fn has_crashed(&self) -> bool {
-        self.counts.kills + self.counts.power_losses > 0
-    }
-
     /// What every running node holds of the run's keys.
     pub(crate) fn dumps(&self) -> Vec<Dump> {
         let slots = self.busy_slots();
@@ -105,7 +100,6 @@ impl Cluster {
             retired: &self.ring.dead,
             renewals: &self.observer.renewals,
             disks_kept: self.disks_kept(),
-            has_crashed: self.has_crashed(),
             replica_set: self.mix.moves.is_none().then_some(copies),
             records_losses: self.mix.sites.is_some() && !self.replica_sets.forgot,
         };

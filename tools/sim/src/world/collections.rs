@@ -65,8 +65,7 @@ impl World {
         let cluster = &mut self.cluster;
         let (disks_kept, inherits) = (cluster.disks_kept(), cluster.mix.retirement.is_some());
         if let Some(mix) = &cluster.mix.commands {
-            let run =
-                Circumstances { mix, disks_kept, has_crashed: cluster.has_crashed(), inherits };
+            let run = Circumstances { mix, disks_kept, inherits };
             cluster.violations.extend(check(&cluster.calls, run, &mut cluster.counts).err());
             let (history, calls, lease) =
                 (&cluster.history, &cluster.calls, self.holders.key.as_ref());

@@ -77,7 +77,6 @@ impl World {
         let run = Circumstances {
             mix,
             disks_kept: cluster.disks_kept(),
-            has_crashed: cluster.has_crashed(),
             inherits: cluster.mix.retirement.is_some(),
         };
         let mut snapshots = self.historian.snapshots.iter();

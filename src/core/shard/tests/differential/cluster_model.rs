@@ -220,7 +220,6 @@ pub(super) struct Turn<'a> {
     pub(super) refusals: Vec<(ReplyTo, FailureCode)>,
     /// The slot that a peer asks for, with the peer's clock.
     pub(super) ask: Option<(u16, wire::PageRequest)>,
-    pub(super) fetch: Option<wire::Fetch>,
     pub(super) confirm: Option<wire::Confirm>,
     /// The part of an offered frame that a peer asks for.
     pub(super) wanted: Option<(OfferId, Range<usize>)>,
@@ -339,7 +338,6 @@ impl ClusterModel {
             clocks,
             refusals: Vec::new(),
             ask: None,
-            fetch: None,
             confirm: None,
             wanted: None,
             stored: None,
@@ -398,7 +396,8 @@ impl ClusterModel {
             self.check_effect(turn, effect)?;
         }
         check(turn.refusals.is_empty(), || format!("not refused: {:?}", turn.refusals))?;
-        check(turn.fetch.is_none(), || "a fetch is not answered".to_owned())?;
+        let may_wait = turn.model.fetches.iter().all(|it| it.fetch.synced);
+        check(may_wait, || "a fetch is not answered".to_owned())?;
         check_route_deadlines(turn)?;
         self.finish_reads(turn)?;
         for put in &turn.model.puts {

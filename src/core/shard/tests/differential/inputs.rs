@@ -15,8 +15,8 @@ use ringdove_protocol::wire::{
 use super::cluster_model::{Checked, ClusterModel, Turn, check};
 use super::reference::{Change, Dots, Values, Written, answer_of, place};
 use super::shard_model::{
-    self, Forward, Get, Hint, Operation, Owed, Put, ReplyTo, ShardModel, change, dot, dots, needed,
-    written,
+    self, AskedCopy, Forward, Get, Hint, Operation, Owed, Put, ReplyTo, ShardModel, change, dot,
+    dots, needed, written,
 };
 
 impl ClusterModel {
@@ -344,7 +344,11 @@ impl ClusterModel {
             Payload::Peer(PeerMessage::Kept) => turn.model.on_kept(from, request),
             Payload::Peer(PeerMessage::Declined(_)) => turn.model.declined(from, request),
             Payload::Peer(PeerMessage::Remember(_)) => {}
-            Payload::Peer(PeerMessage::Fetch(fetch)) => turn.fetch = Some(fetch),
+            Payload::Peer(PeerMessage::Fetch(fetch)) => {
+                let is_recovering = turn.model.missed.contains_key(&slot);
+                let (sender, copy) = ((from, request), turn.model.slot(slot).clone());
+                turn.model.fetches.push(AskedCopy { sender, fetch, copy, is_recovering });
+            }
             Payload::Peer(PeerMessage::Fetched(fetched)) => {
                 let answer = answer_of(
                     &dots(&fetched.clock),

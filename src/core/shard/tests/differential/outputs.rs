@@ -17,8 +17,8 @@ use super::cluster_model::{Checked, ClusterModel, Turn, check, differs};
 use super::reference::{Change, Dot, Dots, Values, place};
 use super::routing::is_probe;
 use super::shard_model::{
-    self, Delivery, Exchange, Forward, Get, Hint, Put, ReplyTo, ShardModel, as_written, change,
-    dot, dots, repairs, written,
+    self, AskedCopy, Delivery, Exchange, Forward, Get, Hint, Put, ReplyTo, ShardModel, as_written,
+    change, dot, dots, repairs, written,
 };
 use crate::shard::Effect;
 
@@ -142,7 +142,9 @@ impl ClusterModel {
                     && !self.replica_set.contains(&to);
                 check(right, || format!("a hint of another write: {kept:?}"))
             }
-            Payload::Peer(PeerMessage::Fetched(fetched)) => self.fetched(turn, slot, fetched),
+            Payload::Peer(PeerMessage::Fetched(fetched)) => {
+                self.fetched(turn, (to, frame.request), slot, fetched)
+            }
             Payload::Peer(PeerMessage::Clocks(body)) => {
                 for (slot, clock) in &body.clocks {
                     let own = turn.model.slot(slot.number()).clock.clone();
@@ -216,18 +218,36 @@ impl ClusterModel {
     pub(super) fn fetched(
         &mut self,
         turn: &mut Turn<'_>,
+        sender: (u16, u64),
         slot: u16,
         body: &wire::Fetched,
     ) -> Checked {
-        let fetch = turn.fetch.take().ok_or("nobody asked for it")?;
-        let have: BTreeSet<Dot> = fetch.have.into_iter().map(dot).collect();
-        let recovering = turn.model.missed.contains_key(&slot);
-        let copy = turn.model.slot(slot);
+        // A request may be asked again, or arrive twice, while its answer waits for an fsync.
+        let mut verdict = Err("nobody asked for it".to_owned());
+        for at in 0..turn.model.fetches.len() {
+            let asked = &turn.model.fetches[at];
+            if asked.sender != sender {
+                continue;
+            }
+            verdict = self.check_copy(asked, body);
+            if verdict.is_ok() {
+                let AskedCopy { fetch, copy, .. } = turn.model.fetches.remove(at);
+                let durable = turn.model.durable.slots.get(&slot).cloned().unwrap_or_default();
+                let is_stored = !fetch.synced || copy.clock.within(&durable.clock);
+                return check(is_stored, || "a copy is shown before its fsync".to_owned());
+            }
+        }
+        verdict
+    }
+
+    fn check_copy(&self, asked: &AskedCopy, body: &wire::Fetched) -> Checked {
+        let AskedCopy { fetch, copy, is_recovering, .. } = asked;
+        let have: BTreeSet<Dot> = fetch.have.iter().copied().map(dot).collect();
         let entry = copy.entry(&place(&fetch.key));
         let right = dots(&body.clock) == copy.clock
             && dots(body.entry.residual()) == entry.residual
             && body.entry.dots().map(dot).eq(entry.values.keys().copied());
-        check(body.recovering == recovering, || "whether it lost data".to_owned())?;
+        check(body.recovering == *is_recovering, || "whether it lost data".to_owned())?;
         check(right, || format!("it holds {entry:?} at {:?}, not {body:?}", copy.clock))?;
         for (at, value) in body.entry.values() {
             let known = &entry.values[&dot(*at)];
@@ -488,12 +508,14 @@ impl ClusterModel {
 
     /// Checks the read repairs of the reads that are answered and wait for no more replicas.
     pub(super) fn finish_reads(&mut self, turn: &mut Turn<'_>) -> Checked {
+        let awaits_fsync = !turn.model.images.is_empty() || turn.model.now != turn.model.durable;
         for get in &mut turn.model.gets {
             let joined = get.joined();
             let shown = joined.dots.iter().all(|dot| get.values.contains_key(dot));
             let counts = get.counted() >= get.needed && !get.unjudged;
             if !get.replied && counts && shown {
-                let may_be_held = 2 * get.needed > self.replica_set.len() && get.has_disagreed();
+                let may_be_held = 2 * get.needed > self.replica_set.len()
+                    && (awaits_fsync || get.has_disagreed());
                 check(may_be_held, || format!("enough answered, and nobody is told: {get:?}"))?;
                 get.replied = true;
                 turn.model.held.push(get.clone());

@@ -153,6 +153,7 @@ impl Change {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct ReplicaAnswer {
     pub(super) dots: BTreeSet<Dot>,
+    pub(super) clock: Dots,
     /// Every dot that the replica knows of. A covered dot that is not live was replaced or deleted.
     pub(super) covered: Dots,
     /// The context for a client.
@@ -473,7 +474,7 @@ pub(super) fn answer_of(clock: &Dots, residual: &Dots, dots: BTreeSet<Dot>) -> R
     let mut context = clock.contiguous();
     context.join(residual);
     dots.iter().for_each(|dot| context.add(*dot));
-    ReplicaAnswer { dots, covered, context }
+    ReplicaAnswer { dots, clock: clock.clone(), covered, context }
 }
 
 /// The joined answer of several replicas: a value survives unless another answer covers its dot

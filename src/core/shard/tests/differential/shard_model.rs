@@ -104,16 +104,27 @@ impl Get {
         self.answers.keys().filter(|replica| !self.catching.contains(replica)).count()
     }
 
-    /// Whether the replicas show other values, or show none and may differ in a delete.
+    /// Whether the replicas differ in their values, or may differ in a delete.
     pub(super) fn has_disagreed(&self) -> bool {
         let joined = self.joined();
-        let differs = |it: &ReplicaAnswer| it.dots != joined.dots;
-        joined.dots.is_empty() || self.answers.values().any(differs)
+        let differ = |(a, b): (&ReplicaAnswer, &ReplicaAnswer)| a.clock != b.clock;
+        self.answers.values().any(|it| it.dots != joined.dots)
+            || self.answers.values().zip(self.answers.values().skip(1)).any(differ)
     }
 
     pub(super) fn joined(&self) -> ReplicaAnswer {
         join(self.answers.values())
     }
+}
+
+/// A member's fetch, and the slot as it was when that arrived.
+#[derive(Debug)]
+pub(super) struct AskedCopy {
+    /// The member, and the ID of its request.
+    pub(super) sender: (u16, u64),
+    pub(super) fetch: wire::Fetch,
+    pub(super) copy: Slot,
+    pub(super) is_recovering: bool,
 }
 
 /// A request forwarded to a replica.
@@ -206,8 +217,10 @@ pub(super) struct ShardModel {
     pub(super) peer_clocks: BTreeMap<(u16, u16), Dots>,
     pub(super) puts: Vec<Put>,
     pub(super) gets: Vec<Get>,
-    /// The reads whose replies are fixed, and wait because their replicas have disagreed.
+    /// The reads whose replies are fixed, and wait until a majority has stored what they show.
     pub(super) held: Vec<Get>,
+    /// The fetches that are answered after an fsync.
+    pub(super) fetches: Vec<AskedCopy>,
     /// Writes coordinated in this process, by operation.
     pub(super) operations: BTreeMap<u128, Operation>,
     pub(super) forwards: Vec<Forward>,
