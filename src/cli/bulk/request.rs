@@ -1,8 +1,8 @@
 //! The workers of a bulk command: they send the requests of each line, retry where that may help,
 //! and report the outcome.
 
-use std::sync::{Arc, OnceLock};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use async_channel::{Receiver, Sender};

@@ -123,6 +123,13 @@ impl Core {
         let before = self.store.entry_to_change(token, key);
         let count = before.values().len();
         let mut clock = before.clock_for(self.store.clock(slot), &delta);
+        // A value that its replacement has overtaken is not stored, but it is acknowledged.
+        for (dot, value) in delta.values.iter().filter(|_| !key.is_subkey()) {
+            let operation = value.meta.operation;
+            if operation != 0 && self.attempts.get(operation, token).is_none() {
+                self.note_attempt(operation, token, || WriteAttempt::new(*dot, Some(&value.bytes)));
+            }
+        }
         let mut entry = before.map(|_, pointer| Body::Kept(pointer));
         let mut emptied: Vec<Dot> = delta.emptied().collect();
         let received = delta.renewals.only(|dot| !clock.contains(dot));
