@@ -334,7 +334,7 @@ impl Observer {
     /// Records what pending deletes had seen, if the step minted a dot that belongs to no known
     /// write. Such a delete may have been minted long after its request.
     pub(crate) fn note_late_deletes(
-        &self,
+        &mut self,
         history: &mut History,
         node: &Node,
         shard: usize,
@@ -360,14 +360,18 @@ impl Observer {
                 let ops = history.ops.iter().filter(|op| op.key == key);
                 ops.flat_map(|op| &op.attempts).any(|(noted, _)| *noted == dot)
             };
-            for dot in minted.filter(|dot| self.op(slot, *dot).is_none()) {
+            for dot in Vec::from_iter(minted.filter(|dot| self.op(slot, *dot).is_none())) {
                 if is_noted(history, dot) || self.renewals.has(history, slot, dot) {
                     continue;
                 }
                 // Requests that have waited run in one step, so a delete may replace a write of that step.
-                let earlier =
-                    (first..dot.counter).filter_map(|it| self.op(slot, Dot::new(actor, it)));
-                seen.extend(earlier.filter(|op| history.op(*op).key == key));
+                let earlier = (first..dot.counter).map(|it| Dot::new(actor, it));
+                let known = earlier.clone().filter_map(|it| self.op(slot, it));
+                seen.extend(known.filter(|op| history.op(*op).key == key));
+                // If that write was sent to nobody, only its reply will name its dot.
+                let is_open = earlier.clone().any(|it| self.op(slot, it).is_none());
+                let mut context = DotSet::from_iter(earlier.chain(visible.iter().copied()));
+                context.union(&now.residual);
                 // The dot may belong to one of several deletes; only the reply tells which.
                 let fits = |op: &&mut Op| awaited_delete(op) && op.key == key;
                 for op in history.ops.iter_mut().filter(fits) {
@@ -375,6 +379,9 @@ impl Observer {
                     if op.basis == Basis::Overwrite {
                         op.seen.extend(seen.iter().copied());
                         op.attempts.push((dot, seen.clone()));
+                        let (op, context) = (op.id, context.clone());
+                        let open = OverwriteContext { slot, dot, op, context };
+                        self.overwrite_contexts.extend(is_open.then_some(open));
                     }
                 }
             }
