@@ -26,6 +26,7 @@
 mod announce;
 mod batch;
 mod context;
+mod counting;
 mod dedup_cache;
 mod fast_path;
 mod overwrite_round2;

@@ -15,8 +15,8 @@ use ringdove_protocol::ring::{MemberNumber, View};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::Outcome;
 
+use super::counting::count_local_ack;
 use super::overwrite_round2::reset_acks;
-use super::progress::count_local_ack;
 use super::send::{Fanout, replicate, send_delta, send_hint, send_incoming};
 use super::{AckState, PutRequest, Puts, check_uncovered};
 use crate::shard::core::Core;

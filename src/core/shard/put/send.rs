@@ -8,7 +8,7 @@ use ringdove_protocol::wire::{
     KeepHint, Payload, PeerMessage, Relay, RivalCheck, Store, StoreReason, WriteBatch,
 };
 
-use super::progress::ack_counts;
+use super::counting::ack_counts;
 use super::routes::Routes;
 use super::{AckState, PutRequest, delta_bytes};
 use crate::shard::core::Core;
