@@ -15,8 +15,8 @@ use ringdove_protocol::causality::Seen;
 use ringdove_protocol::ring::{Epoch, MemberNumber, Scope, Slot};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
-    CommandResult, FailureReason, Fetch, Fetched, Level, Options, Payload, PeerMessage, Response,
-    UnmetLevel, WriteBatch, literal,
+    CommandResult, Fetch, Fetched, Level, Options, Payload, PeerMessage, Response, UnmetLevel,
+    WriteBatch, literal,
 };
 
 use crate::shard::core::Core;
@@ -50,12 +50,6 @@ impl Replies {
         }
         self.release(core);
         None
-    }
-
-    fn refuse(self, core: &mut Core, reason: &FailureReason) {
-        for (reply_to, _) in self.to_send {
-            core.refuse(reply_to, self.token, reason.clone());
-        }
     }
 
     fn release(self, core: &mut Core) {
@@ -159,7 +153,7 @@ impl HeldReplies {
             return self.advance(core, id, held);
         }
         self.waiting.remove(id);
-        held.replies.refuse(core, &FailureReason::NotDurable);
+        held.fail(core, 0);
     }
 
     /// Polls again, and has the replicas pull the slot that still lack the state.
@@ -168,7 +162,7 @@ impl HeldReplies {
         let now = core.now.elapsed;
         if now >= held.replies.deadline {
             self.waiting.remove(id);
-            return held.fail(core);
+            return held.fail(core, 1);
         }
         // A poll or its answer may have been lost or declined.
         if held.interval == POLL_INTERVAL_MAX {
@@ -305,10 +299,12 @@ impl Held {
         }
     }
 
-    fn fail(self, core: &mut Core) {
-        let answered = self.replies.holders.len();
-        let needed = majority(core, self.replies.token.slot());
-        let reason = literal::TooFewAnswers { answered, needed, catching_up: 1 }.build();
-        self.replies.refuse(core, &reason.with_unmet_level(UnmetLevel::Read));
+    fn fail(self, core: &mut Core, catching_up: usize) {
+        let Replies { token, to_send, holders, .. } = self.replies;
+        let (answered, needed) = (holders.len(), majority(core, token.slot()));
+        let reason = literal::TooFewAnswers { answered, needed, catching_up }.build();
+        for (reply_to, _) in to_send {
+            core.refuse(reply_to, token, reason.clone().with_unmet_level(UnmetLevel::Read));
+        }
     }
 }

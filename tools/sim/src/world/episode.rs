@@ -359,10 +359,20 @@ impl World {
         };
         let calls = self.cluster.calls.all.iter().filter(|it| it.invoked >= episode.began + from);
         self.cluster.counts.shielded_calls += calls.clone().count() as u64;
+        let (history, typed) = (&self.cluster.history, &self.cluster.calls);
+        let meets_write = |read: &Call| {
+            let slot = typed.keys[read.key].at.slot;
+            let plain = history.ops.iter().filter(|it| it.is_write());
+            let plain = plain.map(|it| (history.keys[it.key].slot, it.invoked));
+            let commands = typed.all.iter().filter(|it| it.deed != Deed::Read);
+            let commands = commands.map(|it| (typed.keys[it.key].at.slot, it.invoked));
+            plain.chain(commands).any(|(of, invoked)| of == slot && invoked <= read.ended)
+        };
         let is_hurt = |call: &&Call| match episode.trouble {
-            // A write that has to wait for two fsyncs times out.
+            // A write that has to wait for two fsyncs times out, and so does a quorum read that meets it.
             Trouble::AllSlow(_) => {
-                call.outcome != Outcome::Ok && call.deed == Deed::Read && !call.is_serial
+                let may_wait = call.is_serial || !call.level.is_one() && meets_write(call);
+                call.outcome != Outcome::Ok && call.deed == Deed::Read && !may_wait
             }
             _ => call.outcome != Outcome::Ok || call.ended > call.invoked + QUICK,
         };
