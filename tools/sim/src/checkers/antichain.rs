@@ -38,6 +38,6 @@ mod tests {
         case.push(read(&[b, c]));
         assert_eq!(case.violations(&[b, c]), [""; 0]);
         case.push(read(&[a, b, c]));
-        assert_eq!(case.violations(&[b, c]), ["antichain"]);
+        assert_eq!(case.violations(&[b, c]), ["antichain", "goes back"]);
     }
 }
