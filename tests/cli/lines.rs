@@ -63,7 +63,7 @@ fn a_retried_line_states_an_age_once_an_attempt_may_have_taken_effect() {
     std::fs::write(&file, "a\t1\n").expect("written");
     let port = Port::open();
     let (file, addr) = (file.to_str().expect("UTF-8"), port.addr());
-    let put = ringdove(&["put", "--lines", file, "--endpoint", &addr]).spawn();
+    let put = ringdove(&["put", "--lines", file, "--blind", "--endpoint", &addr]).spawn();
     let mut node = port.accept();
     let Response::PutReply(reply) = written() else { panic!("the reply to a put") };
     let unknown = Response::PutReply(PutReply { outcome: Outcome::Unknown, ..reply });
