@@ -520,6 +520,8 @@ rules! {
     NoBlindRemoval,
     /// A reply that depends on the state needs a majority that has no concurrent change of that state.
     RivalsAreTold,
+    /// The second write of an overwrite does not bring back a value that a client has taken.
+    TakenStaysTaken,
     /// A quorum read is answered only when a majority has the state that it shows.
     ReadsStay,
     /// A retry does not take effect again, whatever has become of its earlier attempt.

@@ -14,7 +14,7 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{Level, PROTOCOL_MIN, Token};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::types::{Section, Subkey};
-use ringdove_protocol::wire::{Command, CommandResult, Options, RivalCheck};
+use ringdove_protocol::wire::{Command, CommandResult, Options, RivalCheck, WriteBatch};
 
 use crate::shard::core::Core;
 use crate::shard::quorum::zones::is_exact;
@@ -87,10 +87,14 @@ pub(super) fn find<'a>(
     // The batch of a plain value has no `needs`.
     let plain = deltas.clone().filter(|(key, _)| !key.is_subkey());
     plain.for_each(|(_, delta)| seen.union(&delta.context));
+    let first_writes = match check {
+        RivalCheck::All => first_writes_in(core, token, deltas.clone()),
+        _ => DotSet::EMPTY,
+    };
     // The coordinator has ordered its own writes, also later ones that have overtaken this one.
     let unseen = core.store.clock(slot).about(|it| it != own && it != own.serial());
-    if unseen.is_within(&seen) {
-        return DotSet::EMPTY;
+    if unseen.is_within(&seen) || !first_writes.is_empty() {
+        return first_writes;
     }
     let is_rival = |dot: &Dot| unseen.contains(*dot) && !seen.contains(*dot);
     let mut rivals = Vec::new();
@@ -129,4 +133,21 @@ pub(super) fn find<'a>(
         rivals.extend(of_these.filter(is_rival));
     }
     DotSet::from_iter(rivals)
+}
+
+/// Whether a batch takes a value although its overwrite writes it a second time. That is a rival at
+/// the batch's own coordinator too, and for the commit of a serial operation.
+pub(super) fn takes_first_write(core: &mut Core, token: Token, batch: &WriteBatch) -> bool {
+    let takes = batch.rival_check == RivalCheck::All || batch.turn.is_some_and(|turn| turn > 0);
+    let deltas = batch.deltas.iter().map(|(key, delta)| (key, delta));
+    takes && !first_writes_in(core, token, deltas).is_empty()
+}
+
+fn first_writes_in<'a>(
+    core: &mut Core,
+    token: Token,
+    mut deltas: impl Iterator<Item = (&'a Key, &'a Delta<Value>)>,
+) -> DotSet {
+    let Some((_, delta)) = deltas.find(|(key, _)| !key.is_subkey()) else { return DotSet::EMPTY };
+    core.first_writes.take_rivals(token, &delta.context, core.now.elapsed)
 }

@@ -56,7 +56,13 @@ impl Coordinator<'_> {
         }
         let vote = match batch.turn {
             Some(turn) => {
+                let has_rival = rivals::takes_first_write(self.core, Token::of(&batch.key), &batch);
                 self.core.commit(head.slot, batch.deltas, turn);
+                if has_rival {
+                    // A serial vote has no room for rivals, so this replica gives none.
+                    self.on_clock_grown(head.slot);
+                    return self.core.send(from, head, PeerMessage::Declined(Decline::Overloaded));
+                }
                 if self.core.abstains(head.slot) {
                     self.on_clock_grown(head.slot);
                     return self.core.send(from, head, PeerMessage::Declined(Decline::Unsettled));

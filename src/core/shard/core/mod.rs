@@ -10,6 +10,7 @@ mod attempts;
 pub(super) mod changes;
 pub(super) mod dot_counters;
 pub(super) mod entry_counts;
+mod first_writes;
 pub(super) mod handover_marks;
 pub(super) mod hybrid_clock;
 pub(super) mod journal;
@@ -118,6 +119,7 @@ pub(super) struct Core {
     /// leaves a debt. `None` if the driver sets no limit.
     pub(super) backfill: Option<BTreeMap<MemberNumber, i64>>,
     pub(super) attempts: attempts::Attempts,
+    pub(super) first_writes: first_writes::FirstWrites,
     /// The latest writes to serial buckets.
     pub(super) recent_writes: recent_writes::RecentWrites,
     /// The last dot of this shard's decisions in each slot, since the process started.
@@ -211,6 +213,7 @@ impl Core {
             versions_added: 0,
             backfill: None,
             attempts: attempts::Attempts::default(),
+            first_writes: first_writes::FirstWrites::default(),
             recent_writes: recent_writes::RecentWrites::default(),
             decided: BTreeMap::new(),
             patched: BTreeSet::new(),

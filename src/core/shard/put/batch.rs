@@ -17,6 +17,7 @@ use crate::shard::hints::Hints;
 use crate::shard::in_flight::continuations::{AfterFsync, Ready};
 use crate::shard::in_flight::typed::TypedRequest;
 use crate::shard::replies::ReplyTo;
+use crate::shard::rivals::takes_first_write;
 
 /// The terms of a batch that enough nodes can be reached for.
 pub(in crate::shard) struct BatchPlan(Write, Plan);
@@ -84,10 +85,14 @@ impl Puts {
         core: &mut Core,
         hints: &mut Hints,
         reply_to: ReplyTo,
-        BatchPlan(write, plan): BatchPlan,
+        BatchPlan(write, mut plan): BatchPlan,
         batch: WriteBatch,
     ) {
         let batch = WriteBatch { local: write.options.local, ..batch };
+        if takes_first_write(core, plan.token, &batch) {
+            // This replica must not count, so another one is needed.
+            plan.needed += 1;
+        }
         let may_be_fast = batch.turn.is_none() && is_enabled();
         if may_be_fast && self.write_batch_fast(core, reply_to, &write, &plan, &batch) {
             return;

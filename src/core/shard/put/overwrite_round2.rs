@@ -12,6 +12,8 @@
 //! - The client is answered only when enough replicas have the second write.
 //! - No second write begins after the reply or after the client's timeout, because it could replace
 //!   the client's next write.
+//! - A value that was deleted between the two writes is not written again: the second write is then a
+//!   delete. A `GETDEL` that comes too late for that is told of a rival (`core::first_writes`).
 //! - The context stored with a second write contains that write's own dot. A retry recognizes it by
 //!   this mark, and resends it unchanged.
 
@@ -23,6 +25,7 @@ use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::Outcome;
 
 use super::send::replicate;
+use super::uncovered::note_first_write;
 use super::{PutRequest, Puts, context_after, versions};
 use crate::shard::core::Core;
 use crate::shard::in_flight::continuations::AfterFsync;
@@ -38,6 +41,8 @@ fn second_delta(first: &Delta<Value>, dot: Dot, uncovered: &DotSet) -> Delta<Val
     // No other write has its own dot in its context, so this marks it for `is_second_write`.
     context.insert(dot);
     match first.values.first() {
+        // The value has been deleted meanwhile, and whoever took it must remain the only one.
+        Some((first, _)) if uncovered.contains(*first) => Delta::delete(dot, context),
         // The value is written again. If the second write only removed the reported values, two
         // concurrent overwrites would remove each other and leave nothing.
         Some((_, value)) if holds(Rule::SecondBrings) => {
@@ -79,7 +84,9 @@ impl Puts {
             // because older values remain.
             return self.finish(core, id, put, Outcome::Unknown);
         }
-        let uncovered = std::mem::take(&mut put.uncovered);
+        let mut uncovered = std::mem::take(&mut put.uncovered);
+        uncovered.union(&put.delta.context);
+        note_first_write(core, &put.key, put.dot, &mut uncovered);
         // The second write needs a new dot: anti-entropy sends nothing for a dot that a replica
         // already has.
         let reserved = versions::reserve_dot(core, &put.key);
@@ -95,6 +102,7 @@ impl Puts {
         versions::apply(core, put.token, &put.versions);
         // From now on a retry must resend the second write instead of the first.
         self.dedup_cache.insert_second((put.operation, put.dot), &delta, core.store.retired());
+        core.first_writes.on_second(put.token, &delta);
         let live = core.apply(slot, &put.key, delta.clone());
         // The client's next write must replace the second write, not only the first.
         if holds(Rule::LastContext) {

@@ -17,6 +17,7 @@ use crate::shard::core::Core;
 use crate::shard::core::unsynced::DeferredAnswer;
 use crate::shard::flow_control::copy_flow::CopiedBytes;
 use crate::shard::in_flight::continuations::{AfterFsync, Coordinator};
+use crate::shard::local_replica::written::is_second_write;
 use crate::shard::replies::Head;
 use crate::shard::rivals;
 use crate::storage::FoundKey;
@@ -48,7 +49,12 @@ pub(in crate::shard) fn on_store(core: &mut Core, from: MemberNumber, head: Head
         core.patched.insert(head.slot);
     }
     let dot = delta.dots().next();
-    let is_delete = reason == StoreReason::Write && !overwrites && delta.deleted.is_some();
+    let is_second = is_second_write(&delta);
+    if is_second {
+        core.first_writes.on_second(Token::of(&key), &delta);
+    }
+    let is_delete =
+        reason == StoreReason::Write && !overwrites && !is_second && delta.deleted.is_some();
     // A `DEL` travels as a plain delete. The coordinator of any other ignores the report.
     let rivals = match is_delete {
         true => rivals::find(
@@ -138,7 +144,7 @@ pub(in crate::shard) fn store_fast(
             core.note_attempt(value.operation(), token, attempt);
             core.store.stage_value((slot, token, key), found, dot, value);
         }
-        None if !is_simple_delete(&found) => return false,
+        None if !is_simple_delete(&found) || core.first_writes.has(token) => return false,
         // Another delete may have come first.
         None if !has_seen_all && core.store.has_deletes(slot) => return false,
         None => core.store.stage_delete((slot, token, key), dot),

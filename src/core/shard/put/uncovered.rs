@@ -10,7 +10,7 @@
 
 use ringdove_protocol::causality::{Dot, DotSet};
 use ringdove_protocol::key::Key;
-use ringdove_protocol::ring::Slot;
+use ringdove_protocol::ring::{Slot, Token};
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{Decline, PeerMessage};
 
@@ -61,7 +61,10 @@ impl Puts {
                 }
             };
         }
-        let uncovered = uncovered(dot, &values);
+        let mut uncovered = uncovered(dot, &values);
+        if !uncovered.is_empty() {
+            note_first_write(core, &key, dot, &mut uncovered);
+        }
         match to {
             Coordinator::Own(id) => self.on_local_uncovered(core, id, &uncovered),
             // All siblings were written after the overwrite, so there is nothing to report.
@@ -73,6 +76,25 @@ impl Puts {
                 core.answer_when_synced(DeferredAnswer::Vote(from, head, message));
             }
         }
+    }
+}
+
+/// Prepares for the second write that `uncovered` will cause. If the first write has been deleted
+/// here, its own dot is added to the report, so that its value is not written again.
+pub(super) fn note_first_write(core: &mut Core, key: &Key, first: Dot, uncovered: &mut DotSet) {
+    let token = Token::of(key);
+    let entry = core.local_entry(token.slot(), key);
+    // If only a value has replaced it, that may be the second write of a concurrent overwrite.
+    let is_deleted = entry.value(first).is_none()
+        && (entry.dots().all(|dot| uncovered.contains(dot))
+            || core.store.deletes_unknown_to(token.slot(), uncovered).any(|(_, of)| of == *key));
+    if !holds(Rule::TakenStaysTaken) {
+        return;
+    }
+    if is_deleted {
+        uncovered.insert(first);
+    } else {
+        core.first_writes.note(token, first, core.now.elapsed + core.config.timeout_max);
     }
 }
 

@@ -300,6 +300,7 @@ impl Puts {
         // The context is the local clock, as for an overwrite, but no replica is asked for more.
         let plan = plan(core, token, terms.options(), &delete, &mut seen)
             .filter(|plan| plan.found.value.is_some_and(|(dot, _)| dot == value))
+            .filter(|_| !core.first_writes.has(token))
             .map(|plan| Plan { overwrites: false, minds_rivals, ..plan });
         if let Some(plan) = &plan {
             self.execute_fast(core, (reply_to, token), &delete, plan, &seen);

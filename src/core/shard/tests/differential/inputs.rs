@@ -129,7 +129,7 @@ impl ClusterModel {
             let at = place(&put.key);
             turn.model.slot(slot).apply(&at, &change);
             if overwrites {
-                uncovered = turn.model.slot(slot).uncovered_by(&at, dot);
+                uncovered = turn.model.report_uncovered(&put.key, dot, turn.now);
             }
             turn.model.slot(slot).entry(&at).values.len()
         } else {
@@ -308,14 +308,19 @@ impl ClusterModel {
                     return Ok(());
                 }
                 let before = turn.model.slot(slot).log.len();
-                let rivals = match store.reason {
-                    StoreReason::Write => turn.model.slot(slot).rivals_of(&store.key, &change),
-                    _ => Dots::default(),
+                let is_plain = store.reason == StoreReason::Write && !store.overwrites;
+                let rivals = if change.is_second() {
+                    turn.model.note_second(&store.key, &change);
+                    Dots::default()
+                } else if is_plain && change.deleted.is_some() {
+                    turn.model.rivals_of_delete(&store.key, &change, turn.now)
+                } else {
+                    Dots::default()
                 };
                 turn.model.slot(slot).apply(&at, &change);
                 self.counts.log_lines += (turn.model.slot(slot).log.len() - before) as u64;
                 let written = change.dots().first().copied().filter(|_| store.overwrites);
-                let beside = |dot| turn.model.slot(slot).uncovered_by(&at, dot);
+                let beside = |dot| turn.model.report_uncovered(&store.key, dot, turn.now);
                 let uncovered = written.map_or(rivals, beside);
                 let copy = Some((slot, at, change));
                 turn.stored = Some(Owed { to: from, request, batch: turn.batch, copy, uncovered });

@@ -229,6 +229,9 @@ pub(super) struct ShardModel {
     pub(super) last_nonces: BTreeMap<u16, u64>,
     pub(super) deliveries: BTreeMap<u64, Delivery>,
     pub(super) routed: Vec<RoutedWrite>,
+    /// The first writes of overwrites that may be written again, each with its second write and
+    /// the time at which it was noted.
+    pub(super) first_writes: Vec<(Key, Dot, Option<Dot>, Duration)>,
     /// The members that have sent nothing since they were probed.
     pub(super) probed: BTreeSet<u16>,
     pub(super) batched_reads: Vec<BatchedRead>,
