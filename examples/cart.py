@@ -1,4 +1,4 @@
-"""A shopping cart that loses neither an addition nor a removal.
+"""A shopping cart that loses neither an addition nor a removal, and needs no merge function.
 
 It goes on through a dead node and a split. src/docs/cart.md explains it.
 
@@ -7,45 +7,38 @@ python3 examples/cart.py 127.0.0.1:7400 ann +tea +milk -tea
 """
 
 import argparse
-import secrets
 import sys
 
 import ringdove
 
-# Each addition by its random ID: its article, or None once it has been removed.
-Lines = dict[str, str | None]
-
-
-def merge(siblings: list[Lines]) -> Lines:
-    """A line is removed if any sibling says so."""
-    lines = {line: article for sibling in siblings for line, article in sibling.items()}
-    return lines | {line: None for sibling in siblings for line, article in sibling.items() if article is None}
-
 
 class Cart:
-    """The cart of one customer."""
+    """The cart of one customer: a list of articles in a bucket of JSON documents."""
 
     def __init__(self, db: ringdove.Client, customer: str) -> None:
-        self.carts = db.bucket("carts", merge=merge, available=True, retry_for=10)
+        self.carts: ringdove.Bucket[list[str]] = db.bucket("json:carts", available=True, retry_for=10)
         self.customer = customer
 
-    def articles(self) -> set[str]:
-        return {article for article in (self.carts.get(self.customer) or {}).values() if article is not None}
+    def articles(self) -> list[str]:
+        return self.carts.get(self.customer) or []
 
     def add(self, article: str) -> None:
-        line: Lines = {secrets.token_hex(8): article}
         try:
-            self.carts.update(self.customer, lambda lines: (lines or {}) | line)
+            self.carts.update(self.customer, lambda cart: [*(cart or []), article])
         except ringdove.Unavailable:
             # Perhaps no replica of this key can be reached. An addition needs no read.
-            self.carts.add(self.customer, line)
+            self.carts.add(self.customer, [article])
 
     def remove(self, article: str) -> None:
         """Removes the additions that this client can see. A concurrent one stays."""
         entry = self.carts.read(self.customer)
         if entry.partial:
             raise ringdove.Unavailable("no replica of the cart can be reached", "level_not_met")
-        self.carts.replace(entry, {line: None if name == article else name for line, name in merge(entry.siblings).items()})
+        # Additions and removals never conflict, so there are no siblings.
+        [cart] = entry.siblings or [[]]
+        # An empty cart is written too. A delete of the key would lose against a concurrent addition,
+        # and bring back the whole cart.
+        self.carts.replace(entry, [it for it in cart if it != article])
 
 
 def main() -> None:

@@ -1,17 +1,17 @@
-//! A shopping cart that loses neither an addition nor a removal, through a split and a dead node.
+//! A shopping cart that loses neither an addition nor a removal, through a split and a dead node. It needs
+//! no merge function.
 //!
 //! [`Cart`] is the part to copy, and `src/docs/cart.md` explains it. The rest starts three nodes in this
 //! process, with real sockets and disks, and breaks them.
 //!
 //! `cargo run --example cart`
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
 
-use ringdove::client::{Client, ClientOptions, GetResponse, Level, RequestError, Source, Update};
+use ringdove::client::{Client, ClientOptions, GetResponse, Level, Source, Update};
 use ringdove::key::Key;
 use ringdove::rt;
 use ringdove::server::{Links, Node, NodeConfig};
@@ -25,74 +25,56 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// For how long the story waits until all nodes reach each other.
 const SETTLING: Duration = Duration::from_secs(120);
 
-/// Each addition by its random ID: its article, or `None` once it has been removed.
-type Lines = BTreeMap<String, Option<String>>;
-
-/// The cart of one customer.
+/// The cart of one customer: a list of articles in a bucket of JSON documents.
 struct Cart {
     client: Client<AnyError>,
     key: Key,
 }
 
 impl Cart {
-    async fn articles(&self) -> Result<BTreeSet<String>> {
-        let read = self.client.get(&self.key).available().retry_for(PATIENCE).await?;
-        Ok(merged(&read)?.into_values().flatten().collect())
+    async fn articles(&self) -> Result<Vec<String>> {
+        articles_in(&self.client.get(&self.key).available().retry_for(PATIENCE).await?)
     }
 
     async fn add(&self, article: &str) -> Result<()> {
-        let line = (format!("{:016x}", rand::random::<u64>()), Some(article.to_owned()));
-        let added = self.change(|lines, _| {
-            lines.extend([line.clone()]);
-            Ok(())
-        });
-        let added = added.await;
-        if !added.as_ref().is_err_and(|error| error.is::<RequestError>()) {
-            return added;
-        }
-        // Perhaps no replica of this key can be reached. An addition needs no read, and a blind write
-        // becomes a sibling. The ID is the same, so it does no harm if the first write arrives too.
-        let value = serde_json::to_vec(&Lines::from([line]))?;
-        self.client.put(&self.key, value).blind().available().retry_for(PATIENCE).await?;
-        Ok(())
+        let read = match self.client.get(&self.key).available().retry_for(PATIENCE).await {
+            Ok(read) => read,
+            // Perhaps no replica of this key can be reached. An addition needs no read.
+            Err(_) => {
+                let put = self.client.put(&self.key, serde_json::to_vec(&[article])?).blind();
+                return put.available().retry_for(PATIENCE).await.map(drop);
+            }
+        };
+        self.replace(&read, [articles_in(&read)?, vec![article.to_owned()]].concat()).await
     }
 
     /// Removes the additions that this client can see. A concurrent one stays.
     async fn remove(&self, article: &str) -> Result<()> {
-        self.change(|lines, source| {
-            // Hints have only the latest additions, so the removal would miss all others.
-            if source != Source::Owners {
-                return Err("no replica of the cart can be reached".into());
-            }
-            let lines = lines.values_mut().filter(|it| it.as_deref() == Some(article));
-            lines.for_each(|line| *line = None);
-            Ok(())
-        })
-        .await
+        let read = self.client.get(&self.key).available().retry_for(PATIENCE).await?;
+        // Hints have only the latest additions, so the removal would miss all others.
+        if read.source != Source::Owners {
+            return Err("no replica of the cart can be reached".into());
+        }
+        // An empty cart is written too. A delete of the key would lose against a concurrent addition,
+        // and bring back the whole cart.
+        self.replace(&read, articles_in(&read)?.into_iter().filter(|it| it != article).collect())
+            .await
     }
 
-    async fn change(&self, edit: impl FnOnce(&mut Lines, Source) -> Result<()>) -> Result<()> {
-        let update = self.client.update(&self.key, |read| {
-            let mut lines = merged(read)?;
-            edit(&mut lines, read.source)?;
-            Ok(Update::put(serde_json::to_vec(&lines)?))
-        });
-        update.available().retry_for(PATIENCE).send().await?;
-        Ok(())
+    /// The context of the read tells the node what has changed.
+    async fn replace(&self, read: &GetResponse, articles: Vec<String>) -> Result<()> {
+        let put = self.client.put(&self.key, serde_json::to_vec(&articles)?);
+        put.context(read.context.clone()).available().retry_for(PATIENCE).await.map(drop)
     }
 }
 
-/// Merges the siblings of a cart. A line is removed if any of them says so.
-fn merged(read: &GetResponse) -> Result<Lines> {
-    let mut lines = Lines::new();
-    for (_, value) in &read.values {
-        for (id, article) in serde_json::from_slice::<Lines>(&value.bytes)? {
-            if article.is_none() || !lines.contains_key(&id) {
-                lines.insert(id, article);
-            }
-        }
+fn articles_in(read: &GetResponse) -> Result<Vec<String>> {
+    match read.bytes() {
+        Some(cart) => Ok(serde_json::from_slice(cart)?),
+        None if read.is_missing() => Ok(Vec::new()),
+        // Additions and removals never conflict, but another program may have changed an article.
+        None => Err("the cart has a conflict".into()),
     }
-    Ok(lines)
 }
 
 fn main() -> Result<()> {
@@ -112,7 +94,7 @@ fn main() -> Result<()> {
 
 /// Changes a cart on both sides of a split. Returns it as the client of the first node sees it.
 async fn sell_in_a_split(addrs: &[SocketAddr], links: &Links) -> Result<Cart> {
-    let key = Key::new("carts", b"ann")?;
+    let key = Key::new("json:carts", b"ann")?;
     // A client learns the other members from its node, so the cluster must have formed first.
     let first = open("setup", addrs[0]).await?;
     first.get(&key).level(Level::All).retry_for(SETTLING).await?;
@@ -136,15 +118,15 @@ async fn sell_in_a_split(addrs: &[SocketAddr], links: &Links) -> Result<Cart> {
     Ok(till)
 }
 
-/// Merges the cart on all replicas. That happens by itself in time, but the story does not wait for it.
+/// Brings the merged cart to all replicas. That happens by itself in time, but the story does not wait for it.
 async fn spread(cart: &Cart) -> Result<()> {
-    let merge = |read: &GetResponse| Ok(Update::put(serde_json::to_vec(&merged(read)?)?));
+    let merge = |read: &GetResponse| Ok(Update::put(serde_json::to_vec(&articles_in(read)?)?));
     cart.client.update(&cart.key, merge).level(Level::All).retry_for(SETTLING).await?;
     Ok(())
 }
 
 async fn show(cart: &Cart) -> Result<()> {
-    println!("in the cart: {}", Vec::from_iter(cart.articles().await?).join(", "));
+    println!("in the cart: {}", cart.articles().await?.join(", "));
     Ok(())
 }
 

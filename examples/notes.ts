@@ -28,7 +28,7 @@ function save(): void {
 
 async function synchronize(): Promise<void> {
   const db = await connect(endpoint, { retryForMs: 2000 });
-  const notes = db.bucket<Note>('notes', { merge: (siblings) => Object.assign({}, ...siblings), retryForMs: 10_000 });
+  const notes = db.bucket<Note>('json:notes', { retryForMs: 10_000 });
   for (const unsent of device.outbox) await notes.update(unsent.title, (note) => ({ ...note, ...unsent.lines }));
   const copy = new Map(device.notes);
   // A program that stays open would simply go on with this loop.

@@ -60,7 +60,8 @@
 //! [`Client::update`] reads a key, passes its values to a function, and writes the result so that it
 //! replaces exactly those. It retries through the failure of a node. A plain [read](GetRequest::retry_for)
 //! or [write](PutRequest::retry_for) can ask for the same retries. The manual's page
-//! on a shopping cart shows both.
+//! on a shopping cart shows both. In a bucket whose name begins with `json:`, the cluster merges concurrent
+//! updates, and the function gets several values only if they disagree on a field.
 //!
 //! # Counters and collections
 //!

@@ -50,8 +50,7 @@ impl GetResponse {
     /// `None` if siblings were omitted, and for a counter, whose version a
     /// [serial read](super::GetRequest::serial) tells.
     pub fn version(&self) -> Option<Version> {
-        let is_counter = self.context.is_empty() && !self.values.is_empty();
-        (self.omitted == 0 && !is_counter).then(|| Version::of(self.values.iter().map(|it| it.0)))
+        Version::of_read(&self.values, self.omitted, &self.context)
     }
 
     /// The bytes of the only value. `None` if the key has no value, or has siblings.

@@ -15,6 +15,7 @@
 //!
 //! - [Guarantees](crate::docs::guarantees)
 //! - [Consistency levels](crate::docs::consistency)
+//! - [JSON documents](crate::docs::documents)
 //! - [Conflicts](crate::docs::conflicts)
 //! - [A shopping cart](crate::docs::cart)
 //! - [History](crate::docs::history)
@@ -82,6 +83,7 @@ pages! {
     // Concepts
     guarantees: "guarantees.md",
     consistency: "consistency.md",
+    documents: "documents.md",
     conflicts: "conflicts.md",
     cart: "cart.md",
     history: "history.md",

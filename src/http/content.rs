@@ -31,7 +31,7 @@ const RANGE_TYPES: [&str; 4] = [
 pub(crate) fn check(head: &Parts) -> Result<(), Problem> {
     check_transfer_coding(&head.headers)?;
     check_expectation(&head.headers)?;
-    if !matches!(head.method, Method::PUT | Method::POST) {
+    if !matches!(head.method, Method::PUT | Method::POST | Method::PATCH) {
         return Ok(());
     }
     // Such a client may mean to end the body by closing the connection. hyper takes the body to be

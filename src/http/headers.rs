@@ -5,6 +5,7 @@
 
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, StatusCode};
+use ringdove_protocol::causality::plain_context;
 
 use super::percent;
 use super::problem::Problem;
@@ -25,6 +26,9 @@ pub(super) const FENCE: HeaderName = HeaderName::from_static("ringdove-fence");
 /// Identifies a write, and is the same in every retry.
 pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub(super) const IDEMPOTENCY_AGE: HeaderName = HeaderName::from_static("idempotency-age-ms");
+
+/// The longest context of a document in a header. Proxies refuse heads of more than about 8 KB.
+const CONTEXT_CHARS_MAX: usize = 4 << 10;
 
 /// The `ringdove-` headers that a request may have, unless it is one for a lease.
 const KNOWN: [HeaderName; 5] = [CONTEXT, EXPIRES_AT, FLOOR, TTL, WRITER];
@@ -161,8 +165,11 @@ pub(super) fn set_short(headers: &mut HeaderMap, is_short: bool) {
     }
 }
 
-/// Adds the context of an answer to its response, if it has one.
+/// Adds the context of an answer to its response, if it has one. That of a large document is left
+/// without the document's places, and a write refuses it.
 pub(super) fn set_context(headers: &mut HeaderMap, context: &[u8]) {
+    let fits = data_encoding::BASE64URL_NOPAD.encode_len(context.len()) <= CONTEXT_CHARS_MAX;
+    let context = if fits { context } else { plain_context(context) };
     if !context.is_empty() {
         set(headers, "ringdove-context", data_encoding::BASE64URL_NOPAD.encode(context));
     }

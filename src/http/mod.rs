@@ -47,6 +47,7 @@ pub(crate) mod leases;
 pub(crate) mod long_poll;
 pub(crate) mod negotiation;
 pub(crate) mod openapi;
+pub(crate) mod patches;
 pub(crate) mod percent;
 pub(crate) mod policies;
 pub(crate) mod preconditions;

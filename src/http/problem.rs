@@ -171,7 +171,7 @@ pub(crate) fn check_method(method: &Method) -> Result<(), Problem> {
         StatusCode::NOT_IMPLEMENTED,
         "unknown_method",
         format!("this node does not implement the method {method}; nothing was done"),
-        "use GET, HEAD, PUT, POST or DELETE, in capitals",
+        "use GET, HEAD, PUT, PATCH, POST or DELETE, in capitals",
     ))
 }
 

@@ -181,7 +181,7 @@ impl Route {
     /// The supported methods, as the value of the header `allow`. HEAD works wherever GET does.
     pub(crate) fn allow_header(&self) -> &'static str {
         match self {
-            Route::Key(_) => "GET, HEAD, PUT, DELETE",
+            Route::Key(_) => "GET, HEAD, PUT, PATCH, DELETE",
             Route::Lease(_) => "GET, HEAD, POST, PUT, DELETE",
             Route::Ttl(_) | Route::Policy(_) => "PUT, DELETE",
             Route::Typed(Shape::List, _) => "GET, HEAD",

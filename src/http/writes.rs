@@ -6,6 +6,7 @@
 
 use std::hash::Hasher;
 
+use bytes::Bytes;
 use hyper::{HeaderMap, Method};
 use ringdove_client::PutResponse;
 use ringdove_protocol::key::Key;
@@ -26,6 +27,8 @@ use crate::render::words::{self, parse_ttl};
 const WRITER_UNNAMED: &str = "http";
 /// The code of the error for a deadline that has passed.
 pub(super) const EXPIRED: &str = "expired";
+/// The header's value if the context is too long for it. This is valid base64, but too short for a context.
+const CONTEXT_IN_BODY: &str = "body";
 /// The most bytes of an idempotency key.
 const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 
@@ -63,6 +66,21 @@ pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Wri
     let age_ms = checked_age(age_ms.map_err(|_| invalid_age())?, put.again)?;
     let write = Write { age_ms, ..Write::from(put).with_options(chosen.options()) };
     with_ttl_text(write, headers::text(headers, &TTL)?)
+}
+
+/// Takes the context of a write from the first line of its body, if the header says that it is there.
+/// Returns the rest of the body.
+pub(crate) fn take_context(
+    write: &mut Write,
+    headers: &HeaderMap,
+    mut body: Bytes,
+) -> Result<Bytes, Problem> {
+    if headers.get(CONTEXT).is_some_and(|it| it == CONTEXT_IN_BODY) {
+        let line =
+            body.split_to(body.iter().position(|it| *it == b'\n').map_or(body.len(), |at| at + 1));
+        write.put.basis = Basis::Context(headers::context(line.trim_ascii())?.into());
+    }
+    Ok(body)
 }
 
 /// The stated age of the first attempt at a write. A request that states 0 is that attempt itself.

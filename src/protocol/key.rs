@@ -21,6 +21,8 @@ pub const SERIAL_PREFIX: &str = "serial:";
 /// The beginning of the name of a *tagged bucket*. It is a serial bucket that is spread over the
 /// slots by the `{tag}` in each key, or else by the whole key.
 pub const TAGGED_PREFIX: &str = "tagged:";
+/// The beginning of the name of a bucket whose values are JSON documents, which merge by themselves.
+pub const DOCUMENT_PREFIX: &str = "json:";
 /// The prefix of [`Key::as_bytes`] for all keys in the default bucket.
 #[doc(hidden)]
 pub const DEFAULT_FRONT: &[u8] = b"\x07default";
@@ -45,7 +47,7 @@ pub enum KeyError {
     /// The bucket's name is invalid.
     #[error(
         "{0:?} is not a bucket name: 1 to {BUCKET_BYTES_MAX} of the characters a-z A-Z 0-9 . _ -, \
-         which may follow {SERIAL_PREFIX} or {TAGGED_PREFIX}"
+         which may follow {DOCUMENT_PREFIX}, {SERIAL_PREFIX} or {TAGGED_PREFIX}"
     )]
     Bucket(String),
 }
@@ -127,6 +129,12 @@ impl Key {
     #[inline]
     pub fn is_serial(&self) -> bool {
         is_serial_bucket(self.parts().0)
+    }
+
+    /// Whether the key is in a [bucket of documents](DOCUMENT_PREFIX).
+    #[inline]
+    pub fn is_document(&self) -> bool {
+        is_document(&self.0)
     }
 
     /// Whether the key is in a [tagged bucket](TAGGED_PREFIX).
@@ -270,14 +278,17 @@ pub fn bucket_of(bytes: &[u8]) -> Option<&str> {
 #[inline]
 pub(crate) fn is_bucket_name(name: &[u8]) -> bool {
     let named = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
-    let own = if is_serial_bucket(name) { &name[SERIAL_PREFIX.len()..] } else { name };
+    let own = match is_serial_bucket(name) {
+        true => &name[SERIAL_PREFIX.len()..],
+        false => name.strip_prefix(DOCUMENT_PREFIX.as_bytes()).unwrap_or(name),
+    };
     !own.is_empty() && name.len() <= BUCKET_BYTES_MAX && own.iter().all(named)
 }
 
 /// Whether the name of a bucket may begin with this, or be this.
 pub fn is_bucket_prefix(text: &str) -> bool {
     text.is_empty()
-        || [SERIAL_PREFIX, TAGGED_PREFIX].contains(&text)
+        || [DOCUMENT_PREFIX, SERIAL_PREFIX, TAGGED_PREFIX].contains(&text)
         || is_bucket_name(text.as_bytes())
 }
 
@@ -288,6 +299,22 @@ pub fn is_serial_bucket(name: impl AsRef<[u8]>) -> bool {
     let name = name.as_ref();
     name.get(SERIAL_PREFIX.len() - 1) == Some(&b':')
         && (name.starts_with(SERIAL_PREFIX.as_bytes()) || is_tagged_bucket(name))
+}
+
+/// Whether a name is that of a [bucket of documents](DOCUMENT_PREFIX).
+#[inline]
+pub fn is_document_bucket(name: impl AsRef<[u8]>) -> bool {
+    name.as_ref().starts_with(DOCUMENT_PREFIX.as_bytes())
+}
+
+/// [`Key::is_document`] for the bytes of a stored key. It is false for subkeys and histories.
+#[inline]
+#[doc(hidden)]
+pub fn is_document(bytes: &[u8]) -> bool {
+    let lens = DOCUMENT_PREFIX.len() + 1..=BUCKET_BYTES_MAX;
+    bytes
+        .split_first()
+        .is_some_and(|(len, rest)| is_document_bucket(rest) && lens.contains(&usize::from(*len)))
 }
 
 /// Whether a name is that of a [tagged bucket](TAGGED_PREFIX).

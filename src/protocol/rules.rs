@@ -522,6 +522,20 @@ rules! {
     RivalsAreTold,
     /// The second write of an overwrite does not bring back a value that a client has taken.
     TakenStaysTaken,
+    /// A place of a document does not survive if a sibling has seen its origin and no longer has it.
+    DocumentRemovals,
+    /// What a write of a document has not changed keeps its origins.
+    DocumentKeepsOrigins,
+    /// A change inside a part of a document conflicts with the removal of that part.
+    DocumentInnerChanges,
+    /// The resolution of a conflict in a document is a change, whichever side it takes.
+    DocumentResolutions,
+    /// An element that takes the position of another is a change of that one.
+    DocumentChangesInPlace,
+    /// The order of a list is a place with origins of its own.
+    DocumentOrder,
+    /// Whoever has seen a retried write of a document has seen its other attempts too.
+    DocumentTwins,
     /// A quorum read is answered only when a majority has the state that it shows.
     ReadsStay,
     /// A retry does not take effect again, whatever has become of its earlier attempt.

@@ -19,6 +19,7 @@ mod console;
 mod copies;
 mod data_types;
 mod descriptors;
+mod documents;
 mod failover;
 mod files;
 mod fixtures;
@@ -607,7 +608,7 @@ get cart
 #[test]
 fn the_tour_does_what_it_tells() {
     let ended = run(&["demo", "--tour"]).with(0);
-    for part in ["tea, milk, bread", "Why they conflict", "That was it"] {
+    for part in ["\n{\"items\":[\"tea\",\"milk\"]}\n", "ann wrote \"Mon\"", "That was it"] {
         assert!(ended.out.contains(part), "{part}: {}", ended.out);
     }
     assert!(

@@ -18,17 +18,17 @@ test('the story splits, writes on both sides, heals and resolves, by keyboard', 
   await page.getByRole('button', { name: 'Split the network' }).focus();
   await next('Change the cart on both sides');
   await page.getByText('view from a, which gets no answer from d, e').waitFor();
-  await page.locator('.notice.warn').getByText(/^Partly available: \d+ of \d+ partitions have a quorum.* in the available bucket carts\./).waitFor();
+  await page.locator('.notice.warn').getByText(/^Partly available: \d+ of \d+ partitions have a quorum.* in the available buckets carts and json:carts\./).waitFor();
   await page.getByText(/^d \(.*\) is unreachable/).waitFor();
   assert.doesNotMatch(await page.locator('main').innerText(), /Unavailable|is down\./);
   await checkUsable(page);
   await next('Heal the network');
   assert.deepEqual(await values(page), ['tea,bread']);
   await next('Resolve the conflict');
-  assert.deepEqual(await values(page), ['tea,jam,milk', 'tea,bread']);
-  assert.deepEqual(await page.locator('.changes li').allTextContents(), ['#1 by phone: added "milk" to $.items', '#2 by laptop: removed "jam" from $.items; added "bread" to $.items']);
+  assert.deepEqual(await values(page), ['tea,bread,milk', 'tea,bread,milk']);
+  assert.deepEqual(await page.locator('.changes li').allTextContents(), ['$.delivery: phone wrote "Monday"; laptop wrote "Friday"']);
   await checkUsable(page);
-  await next('See a cart that merged by itself');
+  await next('See a cart of counters');
   assert.deepEqual(await values(page), ['tea,bread,milk']);
   await next('Start again');
   assert.deepEqual((await rows(page, 2)).slice(0, 3).sort(), [['bread', '1'], ['milk', '1'], ['tea', '3']]);
@@ -72,15 +72,15 @@ test('on a phone, the story goes on whichever buttons are used, and starts again
   await press(page, 'Keep this value');
   await page.getByText('The key has one value').waitFor();
   await play(page, 'Resolve the conflict');
-  await page.getByText('Ann’s cart is as you have left it').waitFor();
+  await page.getByText('Ann has tea, milk and bread').waitFor();
 
   await play(page, 'Start again', ...TO_THE_CONFLICT);
-  await press(page, 'Merge JSON');
+  await page.getByLabel('New value').fill('{"items":[]}');
   await press(page, 'Save this value');
   await page.getByText('The key has one value').waitFor();
   await play(page, 'Resolve the conflict');
-  await page.getByText('Ann has tea, milk and bread').waitFor();
-  await play(page, 'See a cart that merged by itself');
+  await page.getByText('Ann’s cart is as you have left it').waitFor();
+  await play(page, 'See a cart of counters');
   await page.getByText('Bob has three teas').waitFor();
 });
 
@@ -95,8 +95,8 @@ test('the story is told after the viewed node and a whole zone have left', async
   run(['apply', 'leave', 'e', '--wait', '2m', '--endpoint', nodes[1].address]);
   await page.getByRole('button', { name: 'View from b', pressed: true }).waitFor();
   await play(page, ...TO_THE_CONFLICT);
-  assert.deepEqual(await values(page), ['tea,jam,milk', 'tea,bread']);
-  await play(page, 'Resolve the conflict', 'See a cart that merged by itself');
+  assert.deepEqual(await values(page), ['tea,bread,milk', 'tea,bread,milk']);
+  await play(page, 'Resolve the conflict', 'See a cart of counters');
   await page.getByText('Bob has three teas').waitFor();
   const outside = await page.locator('.controls .node', { hasText: 'outside' }).locator('strong').allTextContents();
   assert.deepEqual(outside, ['a', 'd', 'e']);

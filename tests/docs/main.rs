@@ -91,6 +91,7 @@ pages! {
     consistency_runs: "src/docs/consistency.md",
     conflicts_runs: "src/docs/conflicts.md",
     cart_runs: "src/docs/cart.md",
+    documents_runs: "src/docs/documents.md",
     console_runs: "src/docs/console.md",
     #[ignore = "needs redis-cli"]
     conditions_run: "src/docs/conditions.md",
@@ -211,5 +212,5 @@ fn example(name: &str) -> String {
 /// Checks that the cart kept the changes of both sides of the split, and the one after the crash.
 fn sold(told: &str) {
     let carts = Vec::from_iter(told.lines().filter_map(|line| line.strip_prefix("in the cart: ")));
-    assert_eq!(carts, ["book, tea", "lamp, tea", "lamp"], "{told}");
+    assert_eq!(carts, ["book, tea", "tea, lamp", "lamp"], "{told}");
 }

@@ -45,6 +45,40 @@ fn overwrite(cluster: &Cluster, node: usize, value: &str) {
 }
 
 #[test]
+fn a_document_merges_by_origins_whose_actor_ids_are_retired() {
+    let mut cluster = Cluster::start(&[2, 1, 2, 1]);
+    let key = ringdove::key::Key::text("json:carts", "ann").unwrap();
+    let put = |cluster: &Cluster, text: &'static str, context| {
+        rt::block_on(cluster.client(0).put(&key, text).context(context).level(Level::All).send())
+            .unwrap()
+            .context
+    };
+    let read = |cluster: &Cluster, node| {
+        rt::block_on(cluster.client(node).get(&key).level(Level::All).send()).unwrap()
+    };
+    let old = put(&cluster, r#"["tea","jam","pen"]"#, read(&cluster, 0).context);
+    cluster.reboot();
+    let new = eventually("the context no longer names the writer", || {
+        let stored = rt::block_on(
+            cluster
+                .client(0)
+                .ask(Question::Explain { bucket: key.bucket().to_owned(), key: b"ann".into() }),
+        );
+        let Ok(Answer::Explain(told)) = stored else { panic!("{stored:?}") };
+        let mut clocks = told.replicas.iter().filter(|it| it.owner).map(|it| &it.clock);
+        if clocks.all(|it| it.contains("closed=") && !it.contains('~')) {
+            Ok(read(&cluster, 0).context)
+        } else {
+            Err(format!("{told:?}"))
+        }
+    });
+    put(&cluster, r#"["tea","pen"]"#, new);
+    put(&cluster, r#"["jam","pen","milk"]"#, old);
+    // One of the nodes is no replica, and gets the contexts from another.
+    (0..4).for_each(|node| assert_eq!(values(&read(&cluster, node)), [r#"["pen","milk"]"#]));
+}
+
+#[test]
 fn retired_actor_ids_leave_all_clocks_and_their_values_stay() {
     let mut cluster = Cluster::start(&[2, 1, 2]);
     for run in 0..3 {

@@ -7,7 +7,7 @@ use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
 /// Each part, and what it may use.
-const LAYERS: [(&str, &str); 29] = [
+const LAYERS: [(&str, &str); 30] = [
     ("checksum", ""),
     ("fields", ""),
     ("key", ""),
@@ -26,7 +26,11 @@ const LAYERS: [(&str, &str); 29] = [
     ("lua", "wire resp"),
     ("storage", "checksum fields key pack rules causality ring types"),
     ("expiry", "key rules causality ring wire"),
-    ("shard", "checksum fields key pack rules causality ring types wire storage expiry timeouts"),
+    ("document", "fields key rules causality ring wire"),
+    (
+        "shard",
+        "checksum fields key pack rules causality ring types wire storage expiry document timeouts",
+    ),
     ("units", ""),
     ("control", "units checksum fields key pack rules causality ring types wire timeouts"),
     ("security", "key wire rt text"),
@@ -34,14 +38,14 @@ const LAYERS: [(&str, &str); 29] = [
     ("client", "fields key pack rules causality ring types wire rt security dial timeouts"),
     ("merge", "wire text"),
     ("render", "units fields key pack rules causality ring types wire storage client merge"),
-    ("http", "key switch causality ring types wire client render security text"),
+    ("http", "key switch causality ring types wire document client render security text"),
     (
         "server",
-        "fields key pack rules causality ring types wire resp lua storage shard control units render http rt security dial text timeouts",
+        "fields key pack rules causality ring types wire resp lua storage document shard control units render http rt security dial text timeouts",
     ),
     (
         "cli",
-        "fields key pack rules switch causality ring types wire resp storage units render merge server client rt security dial text timeouts",
+        "fields key pack rules switch causality ring types wire resp storage document units render merge server client rt security dial text timeouts",
     ),
 ];
 

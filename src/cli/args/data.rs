@@ -36,7 +36,7 @@ pub(crate) struct KeyEncoding {
 /// Names one bucket.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct BucketArgs {
-    /// The bucket that the key is in: 1 to 64 of a-z A-Z 0-9 . _ -, or serial:NAME or tagged:NAME [default: default]
+    /// The bucket that the key is in: 1 to 64 of a-z A-Z 0-9 . _ -, or json:NAME, serial:NAME or tagged:NAME [default: default]
     #[arg(short, long, value_name = "NAME", env = "RINGDOVE_BUCKET", hide_env = true)]
     pub bucket: Option<String>,
 }
@@ -322,7 +322,7 @@ pub(crate) struct PutArgs {
     pub level: WriteArgs,
     #[command(flatten)]
     pub options: OptionArgs,
-    /// Replace only what this context covers; `get -o json` and `put -o json` print one
+    /// Replace only what this context covers; `get -o json` and `put -o json` print one. @FILE reads it from a file
     #[arg(
         long,
         value_name = "CONTEXT",

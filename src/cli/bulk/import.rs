@@ -11,7 +11,7 @@ use ringdove_client::Terms;
 use ringdove_protocol::causality::Value;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::DataType;
-use ringdove_protocol::wire::{Command, Consistency, Request};
+use ringdove_protocol::wire::{Command, Consistency, Request, WHOLE_DOCUMENT};
 
 use super::multiline::{Effect, Piece};
 use super::request::{ImportOptions, ImportTerms, LineOutcome, Worker, WorkerEvent};
@@ -201,7 +201,10 @@ impl Worker {
             self.values.imported.add(1);
         }
         for (sent, &index) in missing.iter().enumerate() {
-            let put = self.client.put(key, entry.values[index].clone()).blind().consistency(chosen);
+            let put = self.client.put(key, entry.values[index].clone()).consistency(chosen);
+            // Documents without a common past would be merged, and have their equal elements twice.
+            let is_side = key.is_document() && missing.len() + there.len() > 1;
+            let put = if is_side { put.context(WHOLE_DOCUMENT) } else { put.blind() };
             // An imported value keeps its expiry, also if it has none.
             let mut write = put.no_default_ttl().into_write();
             if let Some(Some(writer)) = entry.writers.get(index) {

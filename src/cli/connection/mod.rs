@@ -194,7 +194,7 @@ pub(crate) fn key_bytes(encoding: KeyEncoding, typed: &[u8]) -> Result<Vec<u8>, 
     })
 }
 
-/// Parses a causal context in the form that `-o json` prints.
+/// Parses a causal context in the form that `-o json` prints, or reads it from the file after an `@`.
 pub(crate) fn context_of(text: &str) -> Result<Vec<u8>, CliError> {
     let wrong = |why: &str| {
         CliError::usage(
@@ -202,6 +202,13 @@ pub(crate) fn context_of(text: &str) -> Result<Vec<u8>, CliError> {
             "use the whole `context` that `get -o json` or `put -o json` printed",
         )
     };
+    // The context of a large document is longer than an argument may be.
+    let file = text.strip_prefix('@').map(|path| {
+        std::fs::read_to_string(path)
+            .map_err(|error| wrong(&format!("cannot read {path}: {error}")))
+    });
+    let file = file.transpose()?;
+    let text = file.as_deref().unwrap_or(text);
     if text.trim().is_empty() {
         return Err(wrong("it is empty"));
     }

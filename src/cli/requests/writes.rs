@@ -99,7 +99,8 @@ pub(crate) fn note_short(is_short: bool, output: &mut Output) {
 
 /// Notes that the key has conflicting values after a write.
 pub(crate) fn note_conflict(key: &Key, done: &PutResponse, output: &mut Output) {
-    if done.siblings > 1 && output.format == Format::Table {
+    // The siblings of a document usually merge.
+    if done.siblings > 1 && !key.is_document() && output.format == Format::Table {
         let explain = output.advice.complete(&key_command("explain", key, ""));
         output.note(&format!("{key} has {} conflicting values now: {explain}", done.siblings));
     }

@@ -83,6 +83,7 @@ fn replicas_that_lack_a_write_are_named_and_the_write_is_done() {
         hints: Vec::new(),
     };
     let explanation = Explanation {
+        conflicts: None,
         bucket: "cart".to_owned(),
         key: "ann".to_owned(),
         token: String::new(),

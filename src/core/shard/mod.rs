@@ -367,6 +367,7 @@ impl Shard {
             compaction,
             removal,
             self.deadline_scan.next_deadline(&self.core),
+            self.core.must_judge_documents().then_some(self.core.now.elapsed),
             self.core.store.must_tend_index().then_some(self.core.now.elapsed),
         ];
         next.into_iter().flatten().min()

@@ -13,6 +13,9 @@
 //!
 //! The MAC covers the key's length (u32), the key with its bucket, and all fields before it.
 //!
+//! The context of a JSON document has the version 3. It begins with the key's version (u64) and one of
+//! the contexts above with its length (varint). The rest is described in `document::context`.
+//!
 //! Invariant: [`open_context`] returns a context only if [`seal_context`] made it for this bucket
 //! and key under this secret. Not here: base64, which the CLI adds.
 
@@ -29,7 +32,9 @@ use crate::key::Key;
 
 const VERSION: u8 = 1;
 const STAMPED_VERSION: u8 = 2;
-const MAC_BYTES: usize = 16;
+const DOCUMENT_VERSION: u8 = 3;
+/// The length of a context's MAC.
+pub const MAC_BYTES: usize = 16;
 
 /// The key with which a cluster authenticates contexts. It is drawn when the cluster is founded.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -61,7 +66,8 @@ pub enum ContextError {
     Ahead,
 }
 
-fn mac(secret: &Secret, key: &[u8], signed: &[u8]) -> [u8; MAC_BYTES] {
+/// The MAC of the bytes of a context for this key.
+pub fn context_mac(secret: &Secret, key: &[u8], signed: &[u8]) -> [u8; MAC_BYTES] {
     let mut hasher = SipHasher24::new_with_key(&secret.0);
     // The length keeps bytes from being shifted between the key and the context.
     hasher.write(&(key.len() as u32).to_le_bytes());
@@ -118,21 +124,39 @@ pub fn put_stamped_context(
         }
     }
     let whole = put_context(out);
-    let mac = mac(secret, key, &out[start..]);
+    let mac = context_mac(secret, key, &out[start..]);
     out.extend_from_slice(&mac);
     whole
 }
 
 /// The stamp in a context that [`open_context`] has accepted, if it has one.
 pub fn stamp_of_context(sealed: &[u8]) -> Option<u64> {
-    Reader::new(sealed.strip_prefix(&[STAMPED_VERSION])?).u64_le().ok()
+    Reader::new(plain_context(sealed).strip_prefix(&[STAMPED_VERSION])?).u64_le().ok()
+}
+
+/// Appends the beginning of a document's context: the key's version, and a `plain` sealed context.
+pub fn put_document_head(out: &mut Vec<u8>, version: u64, plain: &[u8]) {
+    out.put_byte(DOCUMENT_VERSION);
+    out.put_u64_le(version);
+    out.put_byte_string(plain);
+}
+
+/// What [`put_document_head`] has appended, and the rest. `None` for any other context.
+pub fn split_document_head(sealed: &[u8]) -> Option<(u64, &[u8], &[u8])> {
+    let mut reader = Reader::new(sealed.strip_prefix(&[DOCUMENT_VERSION])?);
+    Some((reader.u64_le().ok()?, reader.byte_string().ok()?, reader.rest()))
+}
+
+/// A sealed context without the places of a document. It serves for all but a write of that document.
+pub fn plain_context(sealed: &[u8]) -> &[u8] {
+    split_document_head(sealed).map_or(sealed, |(_, plain, _)| plain)
 }
 
 /// Verifies the MAC of a sealed context for this key, and returns the bytes before the MAC.
-fn unsealed<'a>(secret: &Secret, key: &[u8], sealed: &'a [u8]) -> Option<&'a [u8]> {
+pub fn unsealed<'a>(secret: &Secret, key: &[u8], sealed: &'a [u8]) -> Option<&'a [u8]> {
     let (signed, given) = sealed.split_last_chunk::<MAC_BYTES>()?;
     // Every byte is compared whatever the outcome, so that timing tells a forger nothing.
-    let expected = mac(secret, key, signed);
+    let expected = context_mac(secret, key, signed);
     let difference = expected.iter().zip(given).fold(0, |sum, (a, b)| sum | (a ^ b));
     (difference == 0).then_some(signed)
 }
@@ -156,7 +180,8 @@ pub fn open_context(
     key: &Key,
     sealed: &[u8],
 ) -> Result<DotSet, ContextError> {
-    let signed = unsealed(secret, key.as_bytes(), sealed).ok_or(ContextError::NotOurs)?;
+    let signed =
+        unsealed(secret, key.as_bytes(), plain_context(sealed)).ok_or(ContextError::NotOurs)?;
     let mut reader = Reader::new(signed);
     match reader.byte() {
         Ok(VERSION) => {}

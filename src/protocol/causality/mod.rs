@@ -40,8 +40,9 @@ mod version_vector;
 mod tests;
 
 pub use context::{
-    ContextError, Secret, open_borrowed, open_context, put_sealed_context, put_stamped_context,
-    seal_context, seal_stamped_context, stamp_of_context,
+    ContextError, MAC_BYTES, Secret, context_mac, open_borrowed, open_context, plain_context,
+    put_document_head, put_sealed_context, put_stamped_context, seal_context, seal_stamped_context,
+    split_document_head, stamp_of_context, unsealed,
 };
 pub use counter_ranges::CounterRanges;
 pub use dot::{Actor, Dot};

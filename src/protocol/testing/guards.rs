@@ -212,6 +212,17 @@ pub const INDEX_TESTS: &[(Rule, &str)] = &[
 pub const LIST_TEST: (Rule, &str) =
     (Rule::NamesEndTogether, "a_sorted_page_skips_no_key_that_only_one_replica_has");
 
+/// The rules that a test of `core/document` guards. The simulator has no documents.
+pub const DOCUMENT_RULES: [Rule; 7] = [
+    Rule::DocumentRemovals,
+    Rule::DocumentKeepsOrigins,
+    Rule::DocumentInnerChanges,
+    Rule::DocumentResolutions,
+    Rule::DocumentChangesInPlace,
+    Rule::DocumentOrder,
+    Rule::DocumentTwins,
+];
+
 /// Every script that guards a rule. A rule can have several.
 pub fn scripts() -> impl Iterator<Item = (Rule, &'static str)> {
     SCRIPTS_BESIDE_HISTORIES.iter().chain(SCRIPTS_ALONE).copied()
@@ -220,5 +231,7 @@ pub fn scripts() -> impl Iterator<Item = (Rule, &'static str)> {
 /// The first test that guards a rule for which the simulator is not relied on.
 pub fn sole_guard(rule: Rule) -> Option<&'static str> {
     let mut guards = SCRIPTS_ALONE.iter().chain(INDEX_TESTS).chain([&LIST_TEST]);
-    guards.find(|(other, _)| *other == rule).map(|(_, name)| *name)
+    let of_documents =
+        DOCUMENT_RULES.contains(&rule).then_some("every_rule_of_documents_is_needed");
+    guards.find(|(other, _)| *other == rule).map(|(_, name)| *name).or(of_documents)
 }

@@ -125,6 +125,12 @@ impl<'a> History<'a> {
         operations.len()
     }
 
+    /// Whether the live writes conflict. Those of a JSON document may merge instead.
+    pub(super) fn has_conflict(&self) -> bool {
+        self.live_writes() > 1
+            && self.explanation.conflicts.as_ref().is_none_or(|it| !it.is_empty())
+    }
+
     /// A set of dots as text, with the names of nodes instead of their numbers.
     pub(super) fn named(&self, dots: &DotSet) -> String {
         dots.words(|actor| self.actors.get(&actor).cloned().unwrap_or_else(|| actor.to_string()))

@@ -1,7 +1,7 @@
 //! An explanation as JSON.
 
 use ringdove_protocol::key::Key;
-use ringdove_protocol::wire::{Explanation, ReplicaInfo};
+use ringdove_protocol::wire::{Explanation, FieldConflict, ReplicaInfo};
 use serde::Serialize;
 
 use super::history::History;
@@ -62,7 +62,8 @@ pub(crate) fn explain_json(key: &Key, explanation: &Explanation, remarks: Remark
         token: &explanation.token,
         slot: explanation.slot,
         replica_set: history.replicas(),
-        conflict: history.live_writes() > 1,
+        conflict: history.has_conflict(),
+        fields: explanation.conflicts.as_deref(),
         verdict: remarks.verdict.unwrap_or_else(|| verdict(key, &history)),
         reasons: reasons(&history),
         outlook: outlook(&history).into_iter().chain(remarks.outlook).collect(),
@@ -86,6 +87,8 @@ struct ExplainJson<'a> {
     #[serde(rename = "owners")]
     replica_set: Vec<String>,
     conflict: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fields: Option<&'a [FieldConflict]>,
     verdict: String,
     reasons: Vec<String>,
     outlook: Vec<String>,

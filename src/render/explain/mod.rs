@@ -16,11 +16,13 @@ use self::history::History;
 pub(crate) use self::json::explain_json;
 use ringdove_protocol::causality::DotSet;
 use ringdove_protocol::key::Key;
-use ringdove_protocol::wire::{Ancestry, Explanation, ReplicaInfo};
+use ringdove_protocol::wire::{Ancestry, ConflictSide, Explanation, FieldConflict, ReplicaInfo};
 
 use self::reasons::reasons;
 use self::timeline::timeline;
-use super::{ancestor_text, can_unite, merge_command, pick_first_command, resolve_command};
+use super::{
+    ancestor_text, can_unite, key_command, merge_command, pick_first_command, resolve_command,
+};
 use crate::render::columns::{columns, folded};
 use crate::render::paint::Paint;
 use crate::render::words::{count, day, is_json_document, list, wrapped};
@@ -51,6 +53,19 @@ pub(crate) fn explain_text(
     let history = History::of(explanation);
     let mut text = format!("{}\n", paint.bold(&verdict(key, &history)));
     let _ = writeln!(text, "{}", paint.dim(&placement(&history)));
+    if let Some(fields) = explanation.conflicts.as_ref().filter(|it| !it.is_empty()) {
+        // The texts are those of clients, and must not reach a terminal as commands.
+        let shown = |text: &str| text.replace(char::is_control, " ");
+        let _ = writeln!(text, "\n{}\n", paint.bold("Fields in conflict"));
+        for FieldConflict { path, sides } in fields {
+            let _ = writeln!(text, "  {}", shown(path));
+            for ConflictSide { writer, value } in sides {
+                let what =
+                    value.as_ref().map_or("removed it".to_owned(), |it| format!("wrote {it}"));
+                let _ = writeln!(text, "    {}", shown(&format!("{writer} {what}")));
+            }
+        }
+    }
     if !history.values.is_empty() {
         let days: BTreeSet<String> =
             history.values.iter().map(|entry| day(entry.shown.written_at_ms)).collect();
@@ -65,7 +80,7 @@ pub(crate) fn explain_text(
     let why = reasons(&history);
     if !why.is_empty() {
         let heading =
-            if history.live_writes() > 1 { "Why they conflict" } else { "How it came about" };
+            if history.has_conflict() { "Why they conflict" } else { "How it came about" };
         let _ = writeln!(text, "\n{}\n", paint.bold(heading));
         why.iter().for_each(|sentence| text.push_str(&wrapped(sentence, "  ", "  ", width)));
     }
@@ -83,7 +98,19 @@ pub(crate) fn explain_text(
         text.push('\n');
         outlook.iter().for_each(|sentence| text.push_str(&wrapped(sentence, "  ", "  ", width)));
     }
-    if history.live_writes() > 1 {
+    if history.has_conflict() && key.is_document() {
+        // The sides of a document are not the stored values that are labelled above.
+        let commands = [
+            key_command("siblings show", key, ""),
+            key_command("siblings resolve", key, "--pick NUMBER"),
+        ];
+        let _ = writeln!(
+            text,
+            "\n{} {}",
+            paint.bold("next:"),
+            commands.map(|it| complete(&it)).join("\n      ")
+        );
+    } else if history.has_conflict() {
         let mut live = Vec::from_iter(history.values.iter().filter(|it| it.live));
         live.sort_by_key(|it| it.label != "#1");
         let seen = Vec::from_iter(live.iter().map(|it| it.shown.dot.as_str()));
@@ -119,6 +146,14 @@ fn verdict(key: &Key, history: &History<'_>) -> String {
                 format!("{key} has one value, but {} {verb} it.", list(&names))
             }
         },
+        many if !history.has_conflict() => {
+            let members = if missing { " on the members that answered" } else { "" };
+            format!("{key} has {many} concurrent writes{members}, which merge into one document.")
+        }
+        many if let Some(fields) = &history.explanation.conflicts => {
+            let fields = count(fields.len() as u64, "field", "fields");
+            format!("{key} has {many} concurrent writes, which conflict in {fields}.")
+        }
         many if missing => {
             format!("{key} has {many} conflicting values on the members that answered.")
         }

@@ -22,9 +22,11 @@ pub(super) fn reasons(history: &History<'_>) -> Vec<String> {
         }
         sentences.extend(common_past(history, &live));
         sentences.extend(blind_writes(history));
-        sentences.push(
-            "None replaces another, so all are kept until one write replaces them.".to_owned(),
-        );
+        let outcome = match history.explanation.conflicts {
+            Some(_) => "so a read merges them, and the next write replaces them all",
+            None => "so all are kept until one write replaces them",
+        };
+        sentences.push(format!("None replaces another, {outcome}."));
         sentences.extend(stamps(&live));
     }
     sentences.extend(replaced_values(history));

@@ -118,6 +118,7 @@ fn bottom(history: &History<'_>) -> String {
     match history.live_writes() {
         0 => "no value".to_owned(),
         1 => "one value".to_owned(),
+        many if !history.has_conflict() => format!("one document, merged from {many} writes"),
         many => format!("{many} values, because no write has replaced them all"),
     }
 }

@@ -8,6 +8,7 @@
 //! clients are not affected. Not here: the effect of requests (`shard`).
 
 use bytes::BytesMut;
+use ringdove_core::document::is_about_document;
 use ringdove_core::shard::event::{Event, Origin, ReservedConnection};
 use ringdove_protocol::key::KeyError;
 use ringdove_protocol::wire::{self, FailureReason, Frame, HEARTBEAT_ID, Request, Response};
@@ -77,8 +78,12 @@ impl Driver {
         }
         self.sample(&frame.message);
         match validate(request, frame.message) {
-            // The fast path has already declined this frame, so it is not tried again.
-            Ok(Destination::Key(frame)) if frame.slot.shard(self.shards) == self.context.number => {
+            // The fast path has already declined this frame, so it is not tried again. It may take a
+            // document once that is annotated.
+            Ok(Destination::Key(frame))
+                if frame.slot.shard(self.shards) == self.context.number
+                    && !is_about_document(&frame.message) =>
+            {
                 self.step(Event::Client(origin, frame));
             }
             Ok(destination) => self.dispatch(origin, destination),
@@ -131,6 +136,9 @@ impl Driver {
 
     /// Passes a reply to the driver that received the request, and from there to the client.
     pub(in crate::server) fn reply(&mut self, origin: Origin, mut frame: Frame<Response>) {
+        if self.documents.awaits(origin) {
+            return self.on_document_reply(origin, frame);
+        }
         let bytes = self.admit_reply(origin, &mut frame);
         // Replies are queued, not sent: nothing may leave before the append at the end of the
         // round.

@@ -27,7 +27,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mio::{Events, Poll, Token, Waker};
-use ringdove_core::shard::event::{Effect, Event, Now, ReservedConnection};
+use ringdove_core::document::Documents;
+use ringdove_core::shard::event::{Effect, Event, Now, Origin, ReservedConnection};
 use ringdove_core::shard::{Round, Shard, ShardConfig};
 use ringdove_core::storage::{Batch, ReadJob, Store};
 use ringdove_protocol::wire::Response;
@@ -84,6 +85,7 @@ pub(in crate::server) struct Driver {
     pub(in crate::server) gathers: Gathers,
     pub(in crate::server) feeds: FeedGathers,
     pub(super) activity_gathers: ActivityGathers,
+    pub(super) documents: Documents<Origin>,
     /// The keyspace notifications that must not be delivered a second time.
     pub(super) reported_events: ReportedEvents,
     pub(super) sampler: Sampler,
@@ -165,6 +167,7 @@ impl Driver {
             Pool::new(format!("copy-{}", context.number), READERS_MAX / 2, read.clone());
         let readers = Pool::new(format!("read-{}", context.number), READERS_MAX, read);
         let turns = ClientTurns::new(&context.memory, &config);
+        let documents = Documents::new(config.timeout_default);
         let mut shard = Shard::new(store, config);
         // The room on the disks is not known yet.
         shard.allow_backfill(&std::collections::BTreeMap::new());
@@ -188,6 +191,7 @@ impl Driver {
             gathers: Gathers::default(),
             feeds: FeedGathers::default(),
             activity_gathers: ActivityGathers::default(),
+            documents,
             reported_events: ReportedEvents::default(),
             sampler: Sampler::default(),
             turn_meter: TurnMeter::new(LONG_TURN * context.timeout_factor),

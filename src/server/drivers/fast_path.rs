@@ -8,6 +8,7 @@
 use bytes::Bytes;
 use ringdove_core::shard::event::{Effect, Event, Origin, ReservedConnection};
 use ringdove_core::shard::{Sender, To};
+use ringdove_protocol::key::is_document;
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{
     self, Content, Frame, Header, HeaderSpec, Kind, LaneCheck, MetricLabel, Request, RequestOutcome,
@@ -44,7 +45,9 @@ impl Driver {
                     return false;
                 };
                 let body = wire::MessageRef::read(header.kind, &frame[wire::HEADER_BYTES..]);
-                let Some(key) = body.and_then(|it| it.key()) else { return false };
+                let Some(key) = body.and_then(|it| it.key()).filter(|it| !is_document(it)) else {
+                    return false;
+                };
                 if !connection.access.allows_key(role, || Some(key), self.now.wall_ms) {
                     return false;
                 }
@@ -140,7 +143,7 @@ impl Driver {
         // A client that has closed meanwhile gets no reply.
         let at = self.sockets.connections.index_of(origin.connection).filter(|_| here);
         let connection = at.and_then(|at| self.sockets.connections.get_mut(at));
-        if !here {
+        if !here || self.documents.awaits(origin) {
             return self.reply(origin, as_message(frame));
         }
         let Some((at, connection)) = at.zip(connection) else { return };
@@ -164,7 +167,12 @@ impl Driver {
     }
 
     /// Steps the shard and applies its effects.
-    pub(in crate::server) fn step(&mut self, event: Event) {
+    pub(in crate::server) fn step(&mut self, mut event: Event) {
+        if let Event::Client(origin, frame) = &mut event
+            && !self.prepare_request(*origin, &mut frame.message)
+        {
+            return;
+        }
         // Frames from earlier fast-path requests go first, so that each lane keeps its order.
         self.flush_send_buffer();
         let mut effects = std::mem::take(&mut self.effects);
@@ -194,7 +202,10 @@ impl Driver {
     }
 
     /// Gives the shard a client's request that is already decoded. It may still take the fast path.
-    pub(in crate::server) fn step_request(&mut self, origin: Origin, frame: Frame<Request>) {
+    pub(in crate::server) fn step_request(&mut self, origin: Origin, mut frame: Frame<Request>) {
+        if !self.prepare_request(origin, &mut frame.message) {
+            return;
+        }
         let event = Event::Client(origin, frame);
         if self.shard.take_event(self.now, &event) {
             self.flush_send_buffer();

@@ -26,6 +26,7 @@ mod client_room;
 pub(super) mod clients;
 pub(super) mod connection;
 mod deletions;
+mod documents;
 pub(super) mod driver;
 mod eviction;
 pub(super) mod fast_path;

@@ -22,6 +22,7 @@ use super::{
 use crate::http::headers::{bearer, check_type};
 use crate::http::history::HistoryRequest;
 use crate::http::long_poll::LongPoll;
+use crate::http::patches;
 use crate::http::preconditions::{self, check_unconditional};
 use crate::http::problem::{Problem, check_method, wrong_method};
 use crate::http::query::Query;
@@ -333,13 +334,30 @@ async fn write(
     body: &mut Upload,
 ) -> Result<FullResponse, Problem> {
     let mut write = writes::put(key, query, &head.headers)?;
-    let expiry = writes::expiry(&head.method, &head.headers)?;
-    let condition = preconditions::of_write(&head.headers)?;
+    let mut expiry = writes::expiry(&head.method, &head.headers)?;
+    let mut condition = preconditions::of_write(&head.headers)?;
     if condition.is_some() {
         conditional::check(&write, head.method == Method::DELETE)?;
     }
+    let read =
+        (head.method == Method::PATCH).then(|| patches::read(&write, &head.headers)).transpose()?;
     let (value, _reservation) = read_body(context, body, VALUE_BYTES_MAX).await?;
-    if head.method == Method::PUT {
+    let value = writes::take_context(&mut write, &head.headers, value)?;
+    if let Some(read) = read {
+        context.pass_startup_gate(write.put.timeout_ms).await;
+        let read = match ask(context, wire::Request::Get(read)).await {
+            Ok(wire::Response::GetReply(reply)) => reply,
+            Ok(_) => return Err(Problem::wrong_answer()),
+            Err(problem) => return Err(problem.unwrap_or_else(Problem::stopping)),
+        };
+        // The TTL is one of the things that a patch leaves alone unless it names them.
+        if let (None, None, Some((_, value))) = (expiry, write.ttl, read.values.first()) {
+            (expiry, write.options.no_default_ttl) = (value.meta.expires_at(), true);
+        }
+        if let Err(response) = patches::apply(&mut write, &mut condition, read, &value) {
+            return Ok(*response);
+        }
+    } else if head.method == Method::PUT {
         write.put.value = Some(value);
     } else if !value.is_empty() {
         return Err(Problem::invalid("a delete has no body; nothing was deleted", "leave it out"));

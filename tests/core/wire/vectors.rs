@@ -172,6 +172,7 @@ fn an_explanation_has_its_dots_as_text() {
         hints: vec![hint],
     };
     let explanation = Explanation {
+        conflicts: None,
         bucket: "cart".to_owned(),
         key: "ann".to_owned(),
         token: "0123456789abcdef".to_owned(),

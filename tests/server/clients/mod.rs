@@ -2,6 +2,7 @@
 //!
 //! Values are sorted lists, and unless a call says `no_merge`, siblings are merged into their union.
 
+mod documents;
 mod drivers;
 mod packages;
 

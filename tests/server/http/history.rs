@@ -26,7 +26,7 @@ fn cluster_with_history() -> Cluster {
     cluster
 }
 
-fn now() -> SystemTime {
+pub(super) fn now() -> SystemTime {
     std::thread::sleep(Duration::from_millis(2));
     let now = SystemTime::now();
     std::thread::sleep(Duration::from_millis(2));

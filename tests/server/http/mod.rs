@@ -3,6 +3,7 @@
 mod batches;
 mod cluster;
 mod conditions;
+mod documents;
 mod feed;
 mod history;
 mod keys;

@@ -210,8 +210,8 @@ fn preconditions_are_evaluated_or_refused() {
 fn methods_that_a_path_lacks_differ_from_unknown_ones() {
     let (_cluster, addr) = node();
     let mut http = Http::to(addr);
-    let patch = http.ask("PATCH /v1/kv/b/k", &[], b"new");
-    assert_eq!((patch.status, patch.header("allow")), (405, Some("GET, HEAD, PUT, DELETE")));
+    let post = http.ask("POST /v1/kv/b/k", &[], b"new");
+    assert_eq!((post.status, post.header("allow")), (405, Some("GET, HEAD, PUT, PATCH, DELETE")));
     for line in ["PROPFIND /v1/kv/b/k", "put /v1/kv/b/k"] {
         assert_eq!(refusal(&ask(addr, line, &[], b"")), "501 unknown_method");
     }

@@ -46,7 +46,7 @@ pub struct Target {
 }
 
 /// All fuzz targets.
-pub const TARGETS: [Target; 25] = [
+pub const TARGETS: [Target; 26] = [
     Target { name: "frames", check: frames::check, seeds: seeds::frames },
     Target { name: "operations", check: operations::check, seeds: seeds::operations },
     Target { name: "control", check: control::check_message, seeds: seeds::control_messages },
@@ -72,6 +72,7 @@ pub const TARGETS: [Target; 25] = [
     Target { name: "feed-requests", check: feed::check_request, seeds: feed::requests },
     Target { name: "journals", check: feed::check_journal, seeds: feed::journals },
     Target { name: "leases", check: leases::check, seeds: leases::seeds },
+    Target { name: "documents", check: ringdove_core::document::fuzz, seeds: seeds::documents },
 ];
 
 impl Target {

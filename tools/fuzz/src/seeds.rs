@@ -148,3 +148,12 @@ pub(crate) fn tokens() -> Vec<Vec<u8>> {
     let token = Token::new(&secret, &Grant::new(Role::Write, buckets, Some(9)));
     [token.to_text(), secret.to_text()].map(|text| text.as_bytes().to_vec()).into()
 }
+
+pub(crate) fn documents() -> Vec<Vec<u8>> {
+    let texts = [
+        r#"{"a":[1.5e3,{"id":"\u00e9","b":null}],"c":{}}"#,
+        r#"{"a":[{"id":"é","b":true}],"c":null}"#,
+    ];
+    let stored = ringdove_core::document::store_again(texts[0].as_bytes(), 1, false);
+    vec![texts.join("\0").into_bytes(), stored.expect("it is JSON").into()]
+}

@@ -25,9 +25,9 @@ use crate::server::{DemoControls, Upstream};
 
 const DEFAULT_LISTEN: &str = "127.0.0.1:7480";
 const ZONES: [&str; 2] = ["east", "west"];
-/// The bucket of the page's story, in which both sides of a split take reads and writes.
-const STORY_BUCKET: &str = "carts";
-/// For how long that bucket keeps its history.
+/// The buckets of the page's story, in which both sides of a split take reads and writes.
+const STORY_BUCKETS: [&str; 2] = ["json:carts", "carts"];
+/// For how long those keep their history.
 const STORY_HISTORY_MS: u64 = 24 * 3_600_000;
 /// By how much a slow node delays each round of its shard. The timeout factor multiplies it, as it does
 /// the least latency of a slow member.
@@ -129,7 +129,9 @@ async fn set_story_policy(nodes: &Nodes) -> Result<(), CliError> {
     let mut policy = BucketPolicy::default();
     policy.available = true;
     policy.history_ms = Some(STORY_HISTORY_MS);
-    client.set_policy(&STORY_BUCKET.parse().expect("a bucket name"), policy).await?;
+    for bucket in STORY_BUCKETS {
+        client.set_policy(&bucket.parse().expect("a bucket name"), policy).await?;
+    }
     Ok(())
 }
 

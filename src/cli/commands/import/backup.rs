@@ -14,9 +14,10 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use ringdove_client::GetResponse;
+use ringdove_core::document;
 use ringdove_core::storage::{BackupEntry, BackupError, read_entries, salvage_copy};
 use ringdove_io::rt;
-use ringdove_protocol::causality::as_shown;
+use ringdove_protocol::causality::{Dot, Value, as_shown};
 use ringdove_protocol::shell;
 use ringdove_protocol::wire::{GetReply, Source};
 
@@ -170,7 +171,10 @@ fn write_lines(backup: &Path, shards: usize, pipe: PipeWriter) -> Result<(), Bac
     };
     read_entries(backup, shards, now_ms(), |key, BackupEntry { plain, typed }| {
         // Expired values are included, so that the import counts them.
-        let values = as_shown(plain.values().to_vec(), plain.renewals());
+        let mut values = as_shown(plain.values().to_vec(), plain.renewals());
+        if key.is_document() {
+            values = merged_documents(values);
+        }
         // Contexts are valid only in the cluster that made them, and an import ignores them.
         let (context, source) = (bytes::Bytes::new(), Source::Owners);
         let got = GetResponse::from(GetReply {
@@ -184,4 +188,20 @@ fn write_lines(backup: &Path, shards: usize, pipe: PipeWriter) -> Result<(), Bac
         let plain = (!got.values.is_empty()).then_some(&got);
         key_lines(&key, plain, &typed).try_for_each(&mut write)
     })
+}
+
+/// The documents that reads would make of stored siblings. If those cannot be decoded, they are returned
+/// as they are, so that the import refuses them and names their key.
+fn merged_documents(mut stored: Vec<(Dot, Value)>) -> Vec<(Dot, Value)> {
+    let has_expired = |value: &Value| value.meta.expires_at().is_some_and(|at| at <= now_ms());
+    if !stored.iter().all(|(_, it)| has_expired(it)) {
+        stored.retain(|(_, it)| !has_expired(it));
+    }
+    let mut documents = Vec::new();
+    while !stored.is_empty() {
+        let Ok(merged) = document::merged(stored.clone()) else { break };
+        stored.retain(|(dot, _)| merged.omitted.contains(dot));
+        documents.extend(merged.values);
+    }
+    [documents, stored].concat()
 }

@@ -4,7 +4,10 @@
 //! A residue is a residual context, or a renewal that waits for its value. Both are dropped once
 //! the slot's clock covers them.
 //!
-//! Invariant: the index equals the result of a scan of the whole store. One scan fills it at
+//! The siblings of a JSON document count only if they conflict. That takes their bytes to tell, so such a
+//! key keeps its state until it has been judged (`local_replica::documents`).
+//!
+//! Invariant: otherwise the index equals the result of a scan of the whole store. One scan fills it at
 //! startup, and every later change updates it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +33,8 @@ pub(in crate::shard) struct EntryCounts {
     /// Those keys of `siblings` that have increments. Every read shows one sum for such a key, so
     /// it has no conflict to resolve.
     counters: BTreeMap<Slot, BTreeSet<Key>>,
+    /// The documents with siblings that have changed since they were judged.
+    pub(in crate::shard) unjudged: BTreeSet<Key>,
     residues: BTreeMap<Slot, BTreeSet<Key>>,
     /// The slots with too many residues to strip in one step, each with the last key that was
     /// tried.
@@ -58,17 +63,11 @@ impl EntryCounts {
         entry: &Entry<V>,
     ) {
         let after = entry.values().len();
+        if after > 1 && key.is_document() {
+            self.unjudged.insert(key.clone());
         // Concurrent writes of a member merge by themselves, so they are no conflict.
-        if after > 1 && !key.is_subkey() {
-            let count = u16::try_from(after).unwrap_or(u16::MAX);
-            self.siblings.entry(slot).or_default().insert(key.clone(), count);
-        } else if before > 1
-            && let Some(keys) = self.siblings.get_mut(&slot)
-        {
-            keys.remove(key);
-            if keys.is_empty() {
-                self.siblings.remove(&slot);
-            }
+        } else if before.max(after) > 1 && !key.is_subkey() {
+            self.set_siblings(slot, key, after);
         }
         if !entry.residual().is_empty() || entry.awaits_value() {
             self.residues.entry(slot).or_default().insert(key.clone());
@@ -76,6 +75,19 @@ impl EntryCounts {
             keys.remove(key);
             if keys.is_empty() {
                 self.residues.remove(&slot);
+            }
+        }
+    }
+
+    /// Records how many values a read of a key shows.
+    pub(in crate::shard) fn set_siblings(&mut self, slot: Slot, key: &Key, count: usize) {
+        if count > 1 {
+            let count = u16::try_from(count).unwrap_or(u16::MAX);
+            self.siblings.entry(slot).or_default().insert(key.clone(), count);
+        } else if let Some(keys) = self.siblings.get_mut(&slot) {
+            keys.remove(key);
+            if keys.is_empty() {
+                self.siblings.remove(&slot);
             }
         }
     }
@@ -121,7 +133,7 @@ impl EntryCounts {
     pub(in crate::shard) fn memory(&self) -> u64 {
         let siblings = self.siblings.values().map(BTreeMap::len);
         let others = self.counters.values().chain(self.residues.values()).map(BTreeSet::len);
-        siblings.chain(others).sum::<usize>() as u64 * LISTED_KEY_BYTES
+        (siblings.chain(others).sum::<usize>() + self.unjudged.len()) as u64 * LISTED_KEY_BYTES
     }
 
     /// How many keys have a conflict.

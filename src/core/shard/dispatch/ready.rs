@@ -126,6 +126,7 @@ impl Shard {
             AfterRead::Inspect(inspection) => {
                 self.gathers.on_values_loaded(core, inspection, values)
             }
+            AfterRead::Document(key) => core.on_document_loaded(&key, values, whole),
             AfterRead::Uncovered(check) => self.puts.report_uncovered(core, check, values, whole),
         }
     }

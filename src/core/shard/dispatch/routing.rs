@@ -555,6 +555,9 @@ impl Shard {
     }
 
     fn on_tick(&mut self) {
+        // The feed, which the timers below serve, tells which keys have a conflict.
+        self.core.judge_documents();
+        self.run_ready();
         while let Some((_, id)) =
             self.next_wake().filter(|(wake, _)| *wake <= self.core.now.elapsed)
         {

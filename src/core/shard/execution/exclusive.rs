@@ -154,7 +154,8 @@ impl Execution<'_> {
     /// The key's string, if it has one. Siblings that differ cannot be compared with a value.
     fn only_string(&mut self) -> Result<Option<Bytes>, Stop> {
         self.check_type(DataType::String)?;
-        let cell = self.cell(DataType::String, b"")?;
+        let mut cell = self.cell(DataType::String, b"")?;
+        cell.values = self.for_client(cell.values)?;
         if cell.values.windows(2).any(|pair| pair[0].1.bytes != pair[1].1.bytes) {
             return Err(CommandError::Siblings.into());
         }

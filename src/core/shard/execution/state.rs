@@ -9,11 +9,19 @@ use ringdove_protocol::types::{DataType, Section, Subkey};
 use ringdove_protocol::wire::{KeyState, ShownValue, Version, literal};
 
 use super::{Execution, Stop};
+use crate::document::{self, Merged};
 use crate::shard::core::last_changes::LastChange;
 use crate::shard::local_replica::written::written_with;
 
 /// How many entries are allowed for each member: it has one for each node that has incremented it.
 const ENTRIES_PER_MEMBER_MAX: u64 = 16;
+
+/// The merge of all siblings of a document.
+fn merged_whole(stored: Vec<(Dot, Value)>) -> Result<Merged, Stop> {
+    let Some(&(first, _)) = stored.first() else { return Ok(Merged::default()) };
+    let merged = document::merged(stored).map_err(|_| Stop::Unreadable(first))?;
+    if merged.omitted.is_empty() { Ok(merged) } else { Err(Stop::TooLarge) }
+}
 
 impl Execution<'_> {
     pub(super) fn key_state(&mut self, with_bytes: bool) -> Result<KeyState, Stop> {
@@ -22,13 +30,20 @@ impl Execution<'_> {
         if self.member_count(DataType::String) > 0 {
             values.extend(self.counter_value()?);
         } else if matches!(data_type, None | Some(DataType::String)) {
-            let plain = self.shown_values()?;
+            let mut plain = self.shown_values()?;
             // A hidden value may have been renewed elsewhere, so the context must not cover it.
             let covered = match self.hides_any() {
                 true => written_with(&plain),
                 false => self.entry(self.key).context(self.clock()),
             };
             context = self.core.seal_context(self.key, &covered);
+            if self.key.is_document() {
+                let merged = merged_whole(plain)?;
+                let version = version.unwrap_or(Version::ABSENT);
+                context =
+                    document::seal(self.core.secret(), self.key, &context, version, &merged.base);
+                plain = merged.values;
+            }
             values.extend(plain.into_iter().map(ShownValue::from));
         }
         let bytes: usize = values.iter().map(|it| it.bytes.len()).sum();
@@ -48,6 +63,11 @@ impl Execution<'_> {
         let values = self.read(self.key, &entry, |it, dot| it.shows(it.key, dot))?;
         self.steps = steps;
         Ok(as_shown(values, entry.renewals()))
+    }
+
+    /// Stored values of the key as a client gets them. Those of a document are merged.
+    pub(super) fn for_client(&self, stored: Vec<(Dot, Value)>) -> Result<Vec<(Dot, Value)>, Stop> {
+        if self.key.is_document() { Ok(merged_whole(stored)?.values) } else { Ok(stored) }
     }
 
     /// A counter as one value, with the metadata of its latest increment.

@@ -131,7 +131,7 @@ fn list_siblings(core: &Core, count: &Count) -> (Vec<(Key, u16)>, bool) {
                 .dots()
                 .filter(|dot| expires(*dot).is_none_or(|at| at > core.now.wall_ms))
                 .count();
-            siblings = u16::try_from(unexpired).unwrap_or(u16::MAX);
+            siblings = siblings.min(u16::try_from(unexpired).unwrap_or(u16::MAX));
         }
         if siblings < 2 {
             continue;

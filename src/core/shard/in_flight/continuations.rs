@@ -65,6 +65,8 @@ pub(in crate::shard) enum AfterRead {
     Inspect(PendingInspection),
     /// Tell the coordinator of an overwrite which values it did not cover.
     Uncovered(UncoveredCheck),
+    /// Find out whether the siblings of this document conflict.
+    Document(Key),
 }
 
 impl AfterRead {

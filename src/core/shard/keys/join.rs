@@ -159,7 +159,9 @@ fn add_live(
             values = 1;
         }
         if token <= through && values > 0 {
-            let siblings = u16::try_from(values).unwrap_or(u16::MAX);
+            // Only their bytes tell whether the siblings of a document conflict.
+            let siblings =
+                if key.is_document() { 1 } else { u16::try_from(values).unwrap_or(u16::MAX) };
             lines.push(line(key, siblings, KeyTypes::PLAIN));
         }
     }

@@ -13,6 +13,7 @@ pub(super) mod compactor;
 #[cfg(any(test, feature = "canaries"))]
 mod canary_dedup;
 mod capacity;
+mod documents;
 mod durability;
 mod fast_path;
 mod headroom;
@@ -203,7 +204,10 @@ impl Core {
                 0 => self.marked.remove(&slot),
                 _ => self.marked.insert(slot, self.now.elapsed),
             };
-        } else if !key.is_subkey() && is_worth_a_warning(self.config.siblings_warn, before, after) {
+        } else if !key.is_subkey()
+            && !key.is_document()
+            && is_worth_a_warning(self.config.siblings_warn, before, after)
+        {
             log::warn!(
                 "key {key} has {after} conflicting values, and at most {} are allowed; `ringdove siblings show KEY` \
                  lists them",

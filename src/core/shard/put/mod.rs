@@ -313,7 +313,7 @@ impl Puts {
         core: &mut Core,
         hints: &mut Hints,
         reply_to: ReplyTo,
-        Write { put, ttl, options, .. }: Write,
+        Write { put, ttl, options, age_ms }: Write,
         plan: Plan,
     ) {
         let Plan { token, needed, seen, earlier, is_repeated, fell_short, batch, leaves_hints } =
@@ -341,8 +341,13 @@ impl Puts {
                 let writer = std::mem::take(&mut writer);
                 // The context is stored with the value, so that read repair and retries can rebuild
                 // this exact delta.
-                let meta = Meta { operation, stamp, writer, ttl_ms, context: seen.clone() };
-                Delta::put(core.mint(slot), Value { meta, bytes }, seen.clone())
+                let (dot, mut context) = (core.mint(slot), seen.clone());
+                // Unreachable nodes may have an earlier attempt. Its own dot tells a merge so.
+                if age_ms.is_some() && put.key.is_document() {
+                    context.insert(dot);
+                }
+                let meta = Meta { operation, stamp, writer, ttl_ms, context: context.clone() };
+                Delta::put(dot, Value { meta, bytes }, context)
             }
             // A delete gets a dot too. That dot in the clock is what replaces a tombstone.
             (None, None) => Delta::delete(core.mint(slot), seen.clone()),

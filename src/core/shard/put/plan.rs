@@ -3,7 +3,7 @@
 //! Invariant: nothing here changes any state, so a refused write has no effect. Not here: the write
 //! itself (`put`).
 
-use ringdove_protocol::causality::{Delta, Dot, DotSet, Value};
+use ringdove_protocol::causality::{Delta, DotSet, Value};
 use ringdove_protocol::key::VALUE_BYTES_MAX;
 use ringdove_protocol::ring::{Token, View};
 use ringdove_protocol::rules::{Rule, holds};
@@ -13,6 +13,7 @@ use ringdove_protocol::wire::{
 };
 
 use super::value_bytes;
+use crate::document::SIBLING_BYTES_MAX;
 use crate::shard::core::Core;
 use crate::shard::hints::Hints;
 use crate::shard::quorum::HintRole;
@@ -182,16 +183,23 @@ fn check_siblings(
     put: &Put,
     seen: &DotSet,
 ) -> Result<(), FailureReason> {
-    let dots: Vec<Dot> = if view.is_replica(token.slot()) {
-        core.local_entry(token.slot(), &put.key).dots().collect()
+    let values = if view.is_replica(token.slot()) {
+        core.local_entry(token.slot(), &put.key).values().to_vec()
     } else {
-        hints.joined(core, &put.key).values.iter().map(|(dot, _)| *dot).collect()
+        hints.joined(core, &put.key).values
     };
-    let after = dots.iter().filter(|dot| !seen.contains(**dot)).count() + 1;
+    let staying = || values.iter().filter(|(dot, _)| !seen.contains(*dot));
+    let after = staying().count() + 1;
+    let bytes = value_bytes(put) as u64 + staying().map(|(_, it)| u64::from(it.len)).sum::<u64>();
+    // A read must get all siblings of a document to merge them.
+    let limit = match put.key.is_document() && bytes > SIBLING_BYTES_MAX {
+        true => 2,
+        false => core.config.siblings_max,
+    };
     // Repair ignores the limit, so a key can be above it. A write that adds no sibling must still
     // pass, or the conflict could not be resolved step by step.
-    if after <= core.config.siblings_max || after <= dots.len() {
+    if after <= limit || after <= values.len() {
         return Ok(());
     }
-    Err(literal::TooManySiblings { siblings: dots.len(), limit: core.config.siblings_max }.build())
+    Err(literal::TooManySiblings { siblings: values.len(), limit }.build())
 }

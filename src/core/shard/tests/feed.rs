@@ -69,7 +69,7 @@ impl Asked {
         });
         let view = world.cluster.view(self.node);
         Some(parts.collect::<Result<Vec<_>, _>>().map(|parts| {
-            assert_eq!(parts.len(), shards.into());
+            assert_eq!(parts.len(), usize::from(shards));
             merge_changes(&view, &self.query, parts)
         }))
     }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use ringdove_protocol::causality::DotSet;
+use ringdove_protocol::causality::plain_context;
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::rules::{Rule, holds};
 use ringdove_protocol::wire::{
@@ -163,7 +164,7 @@ impl Shard {
         // A counter or a collection has no context, because none could name what a write replaces.
         let floor = match state.context.is_empty() {
             true => self.core.seal_context(&key.terms.key, self.core.store.clock(at.0.slot())),
-            false => state.context.clone(),
+            false => state.context.slice_ref(plain_context(&state.context)),
         };
         let answer = Watched::new(state.clone(), floor);
         let bytes: usize = state.values.iter().map(|value| value.bytes.len()).sum();

@@ -17,7 +17,9 @@ import { hex, percentEncoded } from './bytes.js';
  * @typedef {{written_at: string, written_by: string, dot: string, based_on?: string, change: string, live: boolean, data_type?: string, member?: string, member_base64?: string,
  *   value?: string, value_base64?: string, score?: number | string, bytes: number, expires_at?: string}} Version
  * @typedef {{versions: Version[], next: string, readable_from: string | null}} VersionPage
- * @typedef {{slot: number, owners: string[], reasons: string[], outlook: string[], values: Write[], missing: string[], ancestor?: Ancestor, union?: Merge & {dots: string[]}}} Explanation
+ * @typedef {{path: string, sides: {writer: string, value: string | null}[]}} FieldConflict
+ * @typedef {{slot: number, owners: string[], reasons: string[], outlook: string[], values: Write[], missing: string[], ancestor?: Ancestor, union?: Merge & {dots: string[]},
+ *   fields?: FieldConflict[]}} Explanation
  * @typedef {{name?: string, name_base64?: string, value?: string, value_base64?: string, score?: number | string, index?: number}} Item a member of a collection
  * @typedef {Item & {via: string | null, written_by: string, written_at: string, added?: string, inherited?: string}} Contribution
  * @typedef {{bucket: string, key?: string, key_base64?: string, siblings: number, data_types?: string[]}} Listed
@@ -163,19 +165,26 @@ export async function read(key, level = '') {
 /** @type {(key: Key) => Promise<Explanation>} */
 export const explain = async (key) => (await request(`v1/explain/${pathOf(key)}?union`)).json();
 
+/** The context of a large document goes into the body, because proxies refuse long headers. */
+const HEADER_CONTEXT_MAX = 4096;
+
+/** @type {(context: string, headers: Record<string, string>, body?: Bytes) => {headers: Record<string, string>, body?: Bytes | Blob}} */
+const withContext = (context, headers, body) => (context.length <= HEADER_CONTEXT_MAX
+  ? { headers: { ...headers, 'ringdove-context': context }, body }
+  : { headers: { ...headers, 'ringdove-context': 'body' }, body: new Blob([context, '\n', body ?? '']) });
+
 /**
  * Replaces exactly the values that `seen` has, and returns the dot of the new value.
  * @type {(key: Key, seen: Read, body: Bytes, options: {level: string, ttl?: string, expiresAt?: string, writer?: string}) => Promise<string | null>}
  */
 export async function write(key, seen, body, { level, ttl, expiresAt, writer = 'console' }) {
   const headers = {
-    'ringdove-context': seen.context,
     'ringdove-writer': writer,
     // A browser may send a PUT again by itself when a connection breaks.
     'idempotency-key': hex(crypto.getRandomValues(new Uint8Array(16))),
     ...(ttl ? ttlHeader(ttl) : expiresAt && { 'ringdove-expires-at': expiresAt }),
   };
-  const response = await request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'PUT', headers, body });
+  const response = await request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'PUT', ...withContext(seen.context, headers, body) });
   const { dot } = await response.json();
   await removeCovered(key, seen.further ?? [], level);
   return dot;
@@ -183,7 +192,7 @@ export async function write(key, seen, body, { level, ttl, expiresAt, writer = '
 
 /** @type {(key: Key, contexts: string[], level: string) => Promise<void>} */
 async function removeCovered(key, contexts, level) {
-  for (const context of contexts) await request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'DELETE', headers: { 'ringdove-context': context, ...WRITER } });
+  for (const context of contexts) await request(`v1/kv/${pathOf(key)}${level && `?w=${level}`}`, { method: 'DELETE', ...withContext(context, WRITER) });
 }
 
 /** @type {(seen: Read) => string[]} */
@@ -204,8 +213,9 @@ export const removeAll = (key, level) => request(`v1/kv/${pathOf(key)}${level ? 
  */
 export async function renew(key, seen, ttl, level) {
   for (const context of contextsOf(seen)) {
-    await request(`v1/ttl/${pathOf(key)}${level && `?w=${level}`}`,
-      { method: ttl ? 'PUT' : 'DELETE', headers: { 'ringdove-context': context, ...(ttl && ttlHeader(ttl)) } });
+    // A large document is renewed as it is now, with any writes that have merged into it.
+    const only = context.length <= HEADER_CONTEXT_MAX && { 'ringdove-context': context };
+    await request(`v1/ttl/${pathOf(key)}${level && `?w=${level}`}`, { method: ttl ? 'PUT' : 'DELETE', headers: { ...only, ...(ttl && ttlHeader(ttl)) } });
   }
 }
 

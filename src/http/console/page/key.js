@@ -21,6 +21,7 @@ const ANCESTOR_SHOWN_MAX = 20_000;
 /** How many of the values that a save drops are named. */
 const NAMED_MAX = 4;
 const VALUE_BYTES_MAX = 8 << 20;
+const DOCUMENT_OFFER = 'All other changes are merged into each of these values. Keeping one drops only what the others have in those fields.';
 
 /**
  * A value made from several expires with the last of them, as on the command line.
@@ -99,9 +100,19 @@ function changesSince({ values: ancestors, sides }, values) {
     ancestors.length ? html('ul', {}, ...values.map(line)) : html('p', {}, 'There is none: the writers had not read a value in common.'));
 }
 
-/** @type {(read: api.Read, written: string | null) => HTMLElement} */
-function outcome({ values, omitted }, written) {
-  if (!values.some(({ dot }) => dot === written)) return notice('warn', 'Saved, but this read does not show the new value: it has been replaced, or has not reached these replicas yet.');
+/** @type {(fields: api.FieldConflict[]) => HTMLElement} */
+function fieldsInConflict(fields) {
+  const line = (/** @type {api.FieldConflict} */ { path, sides }) => html('li', {}, html('code', {}, path), ': ',
+    html('bdi', {}, sides.map(({ writer, value }) => `${writer} ${value === null ? 'removed it' : `wrote ${value}`}`).join('; ')));
+  return html('section', { class: 'changes' }, html('h2', {}, 'Fields in conflict'), html('ul', {}, ...fields.map(line)));
+}
+
+/**
+ * `merged` has the live writes of a document, of which its read names only one.
+ * @type {(read: api.Read, written: string | null, merged: api.Value[]) => HTMLElement}
+ */
+function outcome({ values, omitted }, written, merged) {
+  if (![...values, ...merged].some(({ dot }) => dot === written)) return notice('warn', 'Saved, but this read does not show the new value: it has been replaced, or has not reached these replicas yet.');
   if (values.length + omitted === 1) return notice('good', 'Saved. The key has one value.');
   return notice('warn', 'Saved. The key also has a value that you had not seen. It is kept beside yours.');
 }
@@ -130,7 +141,7 @@ export async function showKey(view, key, rights, written) {
   // Without a quorum there is still a history to show.
   const [read, explanation, ring, members, versions] =
     await Promise.all([readPlain(key).catch(failure), api.explain(key), api.ring(), api.members(), timeline(key, rights, showChanged)]);
-  const { slot, owners, missing, reasons, outlook } = explanation;
+  const { slot, owners, missing, reasons, outlook, fields } = explanation;
   const top = [
     html('div', { class: 'about' },
       html('div', {}, heading(keyText(key.key)), html('p', { class: 'quiet' }, `Bucket ${key.bucket} · replicas ${owners.join(', ')}`)),
@@ -180,11 +191,11 @@ export async function showKey(view, key, rights, written) {
     button('Keep this value', () => save(bytesOf(value.value, value.value_base64), [value])), html('span', { class: 'quiet' }, `Drops ${dropped(values, at)}.`));
   const { form, offer } = editor(read, merge, (text) => save(bytesOf(text), values));
   page.append(html('div', {}, ...top,
-    written !== undefined && outcome(read, written),
+    written !== undefined && outcome(read, written, fields ? explanation.values.filter(({ live }) => live) : []),
     read.short && notice('warn', 'Fewer replicas answered than the read level needs, so newer values may be missing.'),
     history,
-    ancestor && changesSince(ancestor, values),
-    siblings(values.length ? counted(values.length + omitted, 'value') : 'This key has no value', values, canWrite && offer,
+    fields ? values.length > 1 && fieldsInConflict(fields) : ancestor && changesSince(ancestor, values),
+    siblings(values.length ? counted(values.length + omitted, 'value') : 'This key has no value', values, canWrite && (fields ? values.length > 1 && DOCUMENT_OFFER : offer),
       (value, at) => canWrite && values.length > 1 && keep(value, at)),
     omitted > 0 && notice('warn', `Too large to be read with the others: ${counted(omitted, 'value')}. A write here does not replace them.`),
     canWrite && html('section', {},

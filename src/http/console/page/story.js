@@ -1,5 +1,5 @@
 // The demo's guided story: two carts are changed on both sides of a split, and nothing is lost.
-// Ann's is a value, whose siblings must be merged. Bob's is a map, which merges by itself.
+// Ann's is a JSON document, which merges but for one field that both sides have set. Bob's is a map.
 //
 // Invariant: the visitor may use any other button between two steps. So each step first brings the
 // nodes into the state that it needs, and the texts claim only what a step has seen.
@@ -8,7 +8,7 @@ import * as api from './api.js';
 import { bytesOf } from './bytes.js';
 import { keyAddress } from './conflicts.js';
 
-const CART = { bucket: 'carts', key: bytesOf('ann') };
+const CART = { bucket: 'json:carts', key: bytesOf('ann') };
 const MAP_CART = { bucket: 'carts', key: bytesOf('bob') };
 const ZONES = ['east', 'west'];
 const PATIENCE_MS = 60_000;
@@ -107,8 +107,11 @@ async function separate(controls) {
   return chosen;
 }
 
-/** @type {(seen: api.Read, items: string[], writer: string, level?: string) => Promise<unknown>} */
-const fill = (seen, items, writer, level = '') => api.write(CART, seen, bytesOf(JSON.stringify({ items })), { level, writer });
+/** @type {(seen: api.Read, cart: {items: string[], delivery?: string}, writer: string, level?: string) => Promise<unknown>} */
+const fill = (seen, cart, writer, level = '') => api.write(CART, seen, bytesOf(JSON.stringify(cart)), { level, writer });
+
+/** @type {(value: api.Value) => boolean} */
+const isMerged = ({ value }) => Boolean(value?.replace(/\s/g, '').includes('"items":["tea","bread","milk"]'));
 
 /** @type {(name: string, by: number, writer: string) => Promise<unknown>} */
 const add = (name, by, writer) => api.changeMap(MAP_CART, { op: 'increment', name, by }, writer);
@@ -122,7 +125,7 @@ const readMap = () => api.page('map', MAP_CART, { r: 'all' }).then(({ members })
 /** @param {Controls} controls */
 async function split(controls) {
   await repair(controls);
-  await fill(await api.read(CART, 'all'), ['tea', 'jam'], 'phone', 'all');
+  await fill(await api.read(CART, 'all'), { items: ['tea', 'jam'] }, 'phone', 'all');
   // The delete must see all that an earlier round has left.
   const exists = await api.page('map', MAP_CART, { r: 'all' }).then(({ members }) => members.length > 0, (error) => error.cause === 'wrong_type' || Promise.reject(error));
   if (exists) await api.removeAll(MAP_CART, 'all');
@@ -136,11 +139,11 @@ async function split(controls) {
 async function change(controls) {
   const [east, west] = await separate(controls);
   controls.use(east);
-  await fill(original, ['tea', 'jam', 'milk'], 'phone');
+  await fill(original, { items: ['tea', 'jam', 'milk'], delivery: 'Monday' }, 'phone');
   await add('tea', 1, 'phone');
   await add('milk', 1, 'phone');
   controls.use(west);
-  await fill(original, ['tea', 'bread'], 'laptop');
+  await fill(original, { items: ['tea', 'bread'], delivery: 'Friday' }, 'laptop');
   await add('tea', 2, 'laptop');
   await add('bread', 1, 'laptop');
   return keyAddress(CART.bucket, CART.key);
@@ -151,7 +154,7 @@ async function heal(controls) {
   await repair(controls);
   // A quorum could consist of one side's replicas, and those may not have caught up yet.
   const { values } = await api.read(CART, 'all');
-  isAsTold.conflict = values.map(({ value }) => value?.match(/\w+/g)?.join()).sort().join(' ') === 'items,tea,bread items,tea,jam,milk';
+  isAsTold.conflict = values.length === 2 && values.every(isMerged);
   return keyAddress(CART.bucket, CART.key);
 }
 
@@ -160,13 +163,10 @@ async function resolve(controls) {
   await repair(controls);
   const seen = await api.read(CART, 'all');
   // The visitor may have resolved the conflict with the page's own buttons.
-  if (seen.values.length > 1) {
-    const merged = (await api.explain(CART)).ancestor?.merged;
-    if (merged === undefined) throw new Error('The cart now has values that cannot be merged automatically. Replace them by one value on the cart’s page, and click again.');
-    await api.write(CART, seen, bytesOf(merged), { level: '', writer: 'shop' });
-  }
+  const latest = seen.values.slice(1).at(-1);
+  if (latest) await api.write(CART, seen, bytesOf(latest.value), { level: '', writer: 'shop' });
   const { values } = await api.read(CART, 'all');
-  isAsTold.ann = values.length === 1 && values[0].value?.match(/\w+/g)?.sort().join() === 'bread,items,milk,tea';
+  isAsTold.ann = values.length === 1 && isMerged(values[0]);
   return keyAddress(CART.bucket, CART.key);
 }
 
@@ -180,19 +180,19 @@ async function showMap(controls) {
 /** @type {Step[]} */
 export const STEPS = [
   { label: 'Split the network', run: split, text: 'Ann has tea and jam in her cart. Her phone uses the zone east, and her laptop the zone west. Cut all links between the two.' },
-  { label: 'Change the cart on both sides', run: change, text: 'Neither zone reaches the other, but the bucket of the carts has the policy “available”, so both take writes. Let the phone add milk, and the laptop replace the jam by bread.' },
+  { label: 'Change the cart on both sides', run: change, text: 'Neither zone reaches the other, but the carts have the policy “available”, so both take writes. Let the phone add milk and choose Monday for the delivery. Let the laptop replace the jam by bread, and choose Friday.' },
   { label: 'Heal the network', run: heal, text: 'Both writes were accepted. As long as the split lasts, the west knows nothing of the milk, and the east nothing of the bread.' },
   {
     label: 'Resolve the conflict',
     run: resolve,
     get text() {
       return isAsTold.conflict
-        ? 'Neither writer had seen the other, so both values were kept. The phone’s cart still has jam, but the common ancestor shows that the laptop removed it. Merge them into one cart.'
-        : 'You have changed the cart during the split. Each value that no later write had seen was kept. If there are several, merge them into one cart.';
+        ? 'The items have merged by themselves: milk and bread are there, and the jam stays removed. Only the day of the delivery is a real conflict, so the cart is shown once for each day. Keep the later choice.'
+        : 'You have changed the cart during the split. All changes were merged. If some disagree, keep the latest.';
     },
   },
   {
-    label: 'See a cart that merged by itself',
+    label: 'See a cart of counters',
     run: showMap,
     get text() {
       const ann = isAsTold.ann ? 'Ann has tea, milk and bread, and the jam stays removed.' : 'Ann’s cart is as you have left it.';

@@ -6,12 +6,13 @@
 use serde::{Deserialize, Serialize};
 
 use super::refusal::{Refused, refused};
+use crate::key::is_document_bucket;
 use crate::ring::policy::RETENTIONS_MAX;
 use crate::ring::policy_edit::dropped_fields;
 use crate::ring::redis::NOTIFYING_BUCKETS_MAX;
 use crate::ring::{
     BucketPattern, BucketPolicy, Copies, DATABASES, EventClasses, Level, Member, POLICIES_MAX,
-    Policies, PolicyEdit, Ring,
+    PROTOCOL_MIN, Policies, PolicyEdit, Ring,
 };
 
 /// A requested change of a setting.
@@ -72,6 +73,24 @@ const COPY_RATE_MIN: u64 = 10_000;
 pub(super) fn grant(next: &mut Ring, change: &SettingChange) -> Result<(), Refused> {
     let retentions = next.policies.retentions().to_vec();
     match change {
+        // A node of protocol 11 would take a ring with such a name for invalid.
+        SettingChange::SetPolicy { pattern, .. }
+            if next.protocol <= PROTOCOL_MIN && is_document_bucket(pattern.to_string()) =>
+        {
+            return refused(
+                "a json: bucket needs this release on all members",
+                "finish the upgrade",
+            );
+        }
+        SettingChange::MapDatabase { bucket: Some(bucket), .. }
+        | SettingChange::Events { bucket: Some(bucket), .. }
+            if is_document_bucket(bucket) =>
+        {
+            return refused(
+                format!("{bucket} has JSON documents, which Redis clients cannot use"),
+                "use HTTP, the command or a client of Ringdove for them",
+            );
+        }
         SettingChange::SetPolicy { pattern, edit: Some(edit), .. } => {
             let policy = edit.applied_to(next.policies.of_pattern(pattern));
             set_policy(next, pattern, Some(policy), edit.may_delete_history)?;

@@ -34,6 +34,27 @@ pub struct Explanation {
     pub missing: Vec<String>,
     /// Names of members by number, for reading dots.
     pub names: Vec<(MemberNumber, String)>,
+    /// For a JSON document that could be read, the first fields that its concurrent writes disagree on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conflicts: Option<Vec<FieldConflict>>,
+}
+
+/// A place in a JSON document that concurrent writes disagree on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FieldConflict {
+    /// The path, like `$.lines[id=7].quantity`.
+    pub path: String,
+    /// What each side has there.
+    pub sides: Vec<ConflictSide>,
+}
+
+/// One side of a [`FieldConflict`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConflictSide {
+    /// The name of the client that has written the value. For a removal it is that of the side's last writer.
+    pub writer: String,
+    /// The beginning of the value as JSON; `None` if the side has removed it.
+    pub value: Option<String>,
 }
 
 /// One node's copy of a key.
@@ -127,6 +148,7 @@ impl Explanation {
             missing,
             names: view.ring.members.iter().map(|m| (m.number, view.name_of(m.number))).collect(),
             owners,
+            conflicts: None,
         }
     }
 }

@@ -112,6 +112,11 @@ pub enum Basis {
     Context(Bytes),
 }
 
+/// In place of a context, this makes a write of a document blind, and keeps it from being merged with
+/// its siblings. An import restores the sides of a conflict with it.
+#[doc(hidden)]
+pub const WHOLE_DOCUMENT: &[u8] = b"whole";
+
 /// A write's outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 use thiserror::Error;
 
-use crate::causality::{Dot, DotSet, Meta, Value};
+use crate::causality::{Dot, DotSet, Meta, Value, split_document_head};
 use crate::types::{DataType, base_of};
 use crate::wire::StoredLease;
 use crate::wire::{GetReply, Source};
@@ -46,6 +46,16 @@ impl Version {
         if is_absent { Version::ABSENT } else { Version(hasher.finish().max(1)) }
     }
 
+    /// The version of what a read shows. `None` if it has omitted siblings, and for a counter.
+    #[doc(hidden)]
+    pub fn of_read(values: &[(Dot, Value)], omitted: u16, context: &[u8]) -> Option<Self> {
+        let is_counter = context.is_empty() && !values.is_empty();
+        // A merged document shows only one dot of its writes.
+        let of_document = split_document_head(context).map(|(version, ..)| Version(version));
+        let of_values = || Version::of(values.iter().map(|it| it.0));
+        (omitted == 0 && !is_counter).then(|| of_document.unwrap_or_else(of_values))
+    }
+
     /// The version as a number.
     pub fn bits(self) -> u64 {
         self.0
@@ -73,8 +83,7 @@ impl GetReply {
     /// The version of what was read. It is `None` if siblings were omitted, and for a counter,
     /// whose version only a [`KeyState`] tells.
     pub fn version(&self) -> Option<Version> {
-        let is_counter = self.context.is_empty() && !self.values.is_empty();
-        (self.omitted == 0 && !is_counter).then(|| Version::of(self.values.iter().map(|it| it.0)))
+        Version::of_read(&self.values, self.omitted, &self.context)
     }
 }
 

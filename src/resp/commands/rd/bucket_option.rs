@@ -5,7 +5,7 @@
 //! (`server`).
 
 use bytes::Bytes;
-use ringdove_protocol::key::{Key, is_serial_bucket};
+use ringdove_protocol::key::{Key, is_document_bucket, is_serial_bucket};
 
 use crate::parse::Arguments;
 use crate::reply::Reply;
@@ -42,6 +42,11 @@ pub fn names_serial_bucket(command: &str, arguments: &[Bytes]) -> bool {
 /// The name of a bucket, or the error if it is not a valid one.
 pub(super) fn bucket_name(argument: &[u8]) -> Result<&str, Reply> {
     let name = text(argument)?;
+    if is_document_bucket(name) {
+        return Err(Reply::error(format!(
+            "{name} has JSON documents, which Redis clients cannot use; use HTTP, the command or a client of Ringdove for them"
+        )));
+    }
     // Any key will do, because only the bucket's name is being validated.
     Key::new(name, b"k").map(|_| name).map_err(Reply::error)
 }

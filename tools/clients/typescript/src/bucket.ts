@@ -12,6 +12,8 @@ import type { BucketOptions, Options } from './options.js';
 const KEYS_PER_BATCH = 256;
 /** How long an available `put` tries to learn what it replaces. */
 const CONTEXT_MS = 2000;
+/** The context of a large document goes into the body, because proxies refuse long headers. */
+const HEADER_CONTEXT_MAX = 4096;
 const OPTIONS = ['level', 'available', 'local', 'strict', 'ttlMs', 'retryForMs', 'signal', 'merge', 'codec', 'prefix', 'cursor'];
 
 /** A key as one read has found it. */
@@ -273,10 +275,17 @@ export class Bucket<T> {
     if (context === '') throw new RefusedError(`${this.#name}/${keyText(key)} is a counter; use a Redis library`, 'wrong_type');
     const headers: Record<string, string> = { 'idempotency-key': crypto.randomUUID(), 'ringdove-writer': this.#cluster.writer };
     const query = queryOf('w', options);
-    if (context === undefined) query.blind = 'true';
-    else headers['ringdove-context'] = context;
+    let sent = body;
+    if (context === undefined) {
+      query.blind = 'true';
+    } else if (context.length <= HEADER_CONTEXT_MAX) {
+      headers['ringdove-context'] = context;
+    } else {
+      headers['ringdove-context'] = 'body';
+      sent = await new Blob([context, '\n', new Uint8Array(body ?? [])]).bytes();
+    }
     if (body && options.ttlMs !== undefined) headers['ringdove-ttl'] = duration(options.ttlMs);
-    await this.#cluster.send({ method: body ? 'PUT' : 'DELETE', path: this.#path('kv', keyText(key)), query, headers, body }, options);
+    await this.#cluster.send({ method: body ? 'PUT' : 'DELETE', path: this.#path('kv', keyText(key)), query, headers, body: sent }, options);
   }
 }
 

@@ -93,6 +93,7 @@ mod tests {
             hints: Vec::new(),
         };
         Explanation {
+            conflicts: None,
             bucket: String::new(),
             key: String::new(),
             token: String::new(),

@@ -63,21 +63,25 @@ fn size(values: &[(Dot, Value)]) -> u64 {
     values.iter().map(|(_, it)| it.bytes.len() as u64).sum()
 }
 
-fn shown(values: Values) -> Vec<ShownValue> {
-    values.into_iter().map(ShownValue::from).collect()
-}
-
 impl Execution<'_> {
     pub(super) fn ancestry(&mut self, tracing: &mut Tracing) -> Result<Ancestry, Stop> {
         if tracing.siblings.is_none() {
             tracing.begin_once(&self.shown_values()?);
         }
         self.trace(tracing)?;
-        let mut found = std::mem::take(&mut tracing.found).into_iter().map(|it| it.map(shown));
+        let shown =
+            |values| Ok(self.for_client(values)?.into_iter().map(ShownValue::from).collect());
+        let siblings: Vec<_> = shown(tracing.siblings.take().expect("they were read"))?;
+        let mut found = std::mem::take(&mut tracing.found);
+        // The sides of a document's conflict are no stored siblings, and have only one ancestor.
+        if self.key.is_document() {
+            found.truncate(usize::from(siblings.len() > 1));
+        }
+        let mut found = found.into_iter().map(|it| it.map(shown).transpose());
         Ok(literal::Ancestry {
-            siblings: shown(tracing.siblings.take().expect("they were read")),
-            ancestors: found.next().flatten(),
-            merge_bases: found.collect(),
+            siblings,
+            ancestors: found.next().transpose()?.flatten(),
+            merge_bases: found.collect::<Result<_, Stop>>()?,
         }
         .build())
     }

@@ -15,6 +15,7 @@ use ringdove_protocol::wire::{
 };
 
 use super::join::Row;
+use crate::document::text_in;
 use crate::shard::execution::{Execution, Stop};
 
 /// The most versions of a page.
@@ -143,7 +144,11 @@ impl Execution<'_> {
             (Part::TtlRecord, _) => (WriteKind::Ttl, None),
             (Part::Renewals, None) => (WriteKind::Purge, None),
             _ if name.is_marker => (WriteKind::Delete, None),
-            (Part::Plain, _) => (WriteKind::Put, Some(Content::Bytes(value.bytes.clone()))),
+            (Part::Plain, _) => {
+                let text = text_in(&value.bytes).filter(|_| self.key.is_document());
+                let bytes = value.bytes.slice_ref(text.map_or(&value.bytes, |(text, _)| text));
+                (WriteKind::Put, Some(Content::Bytes(bytes)))
+            }
             (Part::Renewals, _) => {
                 expires_at = renewal_in_version(name.dot, value).and_then(|it| it.deadline);
                 (WriteKind::Ttl, None)

@@ -240,7 +240,8 @@ impl Execution<'_> {
                     if shown.content.is_some() {
                         return Err(HistoryError::TooLarge.into());
                     }
-                    let values = shown.values.into_iter().map(ShownValue::from).collect();
+                    let values =
+                        self.for_client(shown.values)?.into_iter().map(ShownValue::from).collect();
                     let next = Some((DataType::String, pack(&last).into()));
                     return Ok(PastPage { values, members: Vec::new(), next });
                 }
@@ -255,7 +256,10 @@ impl Execution<'_> {
             }
             reading.cells += 1;
             reading.bytes += bytes;
-            reading.page.values.extend(shown.values.into_iter().map(ShownValue::from));
+            reading
+                .page
+                .values
+                .extend(self.for_client(shown.values)?.into_iter().map(ShownValue::from));
             let name = member.clone();
             let past = shown.content.map(|(content, expires_at)| {
                 literal::PastMember { data_type, name, content, expires_at }.build()

@@ -12,6 +12,7 @@
 
 use std::collections::VecDeque;
 
+use rand::RngExt;
 use ringdove_protocol::causality::{Dot, Meta, Value};
 use ringdove_protocol::key::Key;
 use ringdove_protocol::rules::{Rule, holds};
@@ -22,6 +23,7 @@ use ringdove_protocol::wire::{
 
 use super::ancestry::{Tracing, sort_by_time};
 use super::past::{Header, PastCell, Shown, Walk};
+use crate::document::store_again;
 use crate::shard::execution::{Execution, Stop};
 
 /// A revert in progress.
@@ -189,6 +191,11 @@ impl Execution<'_> {
                     Some(kept) if reverting.is_writing => kept.cells.pop_front(),
                     _ => self.next_past_cell(&mut reverting.walk)?,
                 };
+                // The origins in stored documents would be wrong under new dots, so their texts are copied.
+                if let Some(past) = reverting.cell.as_mut().filter(|_| self.key.is_document()) {
+                    past.shown.values = self.for_client(std::mem::take(&mut past.shown.values))?;
+                    reverting.ancestors = Some(Vec::new());
+                }
             }
             let Some(past) = &mut reverting.cell else { return Ok(()) };
             reverting.found.has_expired |= past.shown.drop_expired(self.core.now.wall_ms);
@@ -227,7 +234,8 @@ impl Execution<'_> {
             let is_changed_later = past.is_changed_later || metas.any(is_later);
             let header = reverting.header.as_ref().expect("the string comes first");
             let is_stored = cell.is_live();
-            let present = header.show(cell, self.core.store.retired(), self.now_ms);
+            let mut present = header.show(cell, self.core.store.retired(), self.now_ms);
+            present.values = self.for_client(present.values)?;
             let is_wanted = !past.shown.values.is_empty() || past.shown.content.is_some();
             // A member that only the TTL record keeps alive would come back with the next one.
             let differs =
@@ -278,7 +286,15 @@ impl Execution<'_> {
                 self.write(stored.key, bytes, *deadline, context);
             }
             None if shown.values.is_empty() => self.delete_entry(&stored.key, &stored.entry),
-            None => self.write_plain_values(shown.values.clone(), ancestors),
+            None => {
+                let mut values = shown.values.clone();
+                for (dot, value) in values.iter_mut().filter(|_| self.key.is_document()) {
+                    let stored =
+                        store_again(&value.bytes, self.core.rng.random(), shown.values.len() > 1);
+                    value.bytes = stored.map_err(|_| Stop::Unreadable(*dot))?;
+                }
+                self.write_plain_values(values, ancestors);
+            }
         }
         // A counter gets its sum as a value, because two reverts that miss each other would both add it.
         if let Some((_, deadline)) =

@@ -22,6 +22,8 @@ from ._values import BYTES, Codec, Entry, Key, Options
 KEYS_PER_BATCH = 256
 # How long an available `put` tries to learn what it replaces.
 CONTEXT_SECONDS = 2.0
+# The context of a large document goes into the body, because proxies refuse long headers.
+HEADER_CONTEXT_MAX = 4096
 
 
 def key_bytes(key: Key) -> bytes:
@@ -198,8 +200,11 @@ class Operations[T]:
         call = Call("DELETE" if body is None else "PUT", self.key_path(key), self.query("w"), headers, body)
         if context is None:
             call.query["blind"] = "true"
-        else:
+        elif len(context) <= HEADER_CONTEXT_MAX:
             headers["ringdove-context"] = context
+        else:
+            headers["ringdove-context"] = "body"
+            call.body = f"{context}\n".encode() + (body or b"")
         if body is not None and (ttl := self.options.get("ttl")) is not None:
             headers["ringdove-ttl"] = duration(ttl.total_seconds() if isinstance(ttl, timedelta) else ttl)
         yield from self._attempt(call)
