@@ -8,7 +8,7 @@ use ringdove_core::document;
 use ringdove_protocol::wire::{Basis, Condition, Get, GetReply, Read, Version, Write};
 
 use super::FullResponse;
-use super::headers::check_type;
+use super::headers::{IDEMPOTENCY_KEY, check_type};
 use super::problem::Problem;
 use super::reads::{Form, get_response};
 
@@ -21,7 +21,7 @@ pub(crate) fn read(
         ("only a JSON document can be patched", "use PUT, or a bucket whose name begins with json:")
     } else if put.basis != Basis::Overwrite {
         ("a patch applies to the document as it is now", "leave out ringdove-context and ?blind")
-    } else if put.again {
+    } else if headers.contains_key(IDEMPOTENCY_KEY) {
         (
             "a patch takes no idempotency-key",
             "leave it out; a second attempt sets the same fields again",
@@ -64,7 +64,7 @@ pub(crate) fn apply(
     write.put.value = patched.pop().map(Bytes::from);
     let is_met = match &condition {
         None => {
-            write.put.basis = Basis::Context(read.context);
+            write.put.basis = Basis::Context([document::PATCH_MARK, &read.context].concat().into());
             return Ok(());
         }
         Some(Condition::Present) => version != Version::ABSENT,

@@ -22,7 +22,9 @@ pub(crate) fn merge_command(
     let works = |lists| ancestry.is_some_and(|it| merge_by_history(it, lists).is_ok());
     let flags = merges.into_iter().find(|(lists, _)| works(*lists)).map(|(_, flags)| flags);
     let has_ancestor = ancestry.is_some_and(|it| it.ancestors.is_some());
-    let flags = flags.or((can_unite && !has_ancestor).then_some("--merge json-union"))?;
+    // The sides of a document differ only where they conflict, and a union would have both versions there.
+    let unites = can_unite && !has_ancestor && !key.is_document();
+    let flags = flags.or(unites.then_some("--merge json-union"))?;
     Some(key_command("siblings resolve", key, flags))
 }
 

@@ -17,6 +17,7 @@ use super::{JsonBytes, json_line};
 #[derive(Debug, Clone)]
 pub(crate) struct NumberedValues {
     pub values: Vec<LiveValue>,
+    version: Option<String>,
 }
 
 /// One live value.
@@ -62,12 +63,15 @@ impl NumberedValues {
         };
         let mut sorted: Vec<_> = reply.values.iter().collect();
         sorted.sort_by_key(|(dot, value)| (value.meta.stamp, *dot));
-        NumberedValues { values: sorted.into_iter().map(value).collect() }
+        let version = reply.version().map(|it| it.to_string());
+        NumberedValues { values: sorted.into_iter().map(value).collect(), version }
     }
 
-    /// The dots of the values.
-    pub(crate) fn dots(&self) -> Vec<&str> {
-        self.values.iter().map(|value| value.dot.as_str()).collect()
+    /// What `--seen` must name: the dots of the values. For a document its version follows, because a
+    /// write that merges changes the values, and not their dots.
+    pub(crate) fn seen(&self, key: &Key) -> Vec<&str> {
+        let version = self.version.as_deref().filter(|_| key.is_document());
+        self.values.iter().map(|value| value.dot.as_str()).chain(version).collect()
     }
 }
 

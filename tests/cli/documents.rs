@@ -71,3 +71,48 @@ fn a_condition_compares_the_merged_document_and_no_database_can_stand_for_its_bu
         refused.err
     );
 }
+
+#[test]
+fn a_resolution_drops_no_write_that_has_merged_since_and_all_finds_documents() {
+    let dir = directory();
+    let peer = Peer::start(dir.path());
+    write_concurrently(&peer, "k", r#"{"n":[1]}"#, [r#"{"n":[2]}"#, r#"{"n":[3]}"#]);
+    write_concurrently(&peer, "merges", "[1,2]", ["[2]", "[1,2,3]"]);
+    let advised = || {
+        let shown = peer.typed("siblings show k -b json:b").with(0).out;
+        assert!(!shown.contains("json-union"), "{shown}");
+        let line = shown.lines().find(|it| it.contains("--value")).expect("advice");
+        line.split_once("--seen ").expect("a guard").1.split(' ').next().expect("dots").to_owned()
+    };
+    let resolve =
+        |seen: &str| peer.typed(&format!("siblings resolve k -b json:b --value [] --seen {seen}"));
+    let seen = advised();
+    peer.run(&["put", "k", r#"{"paid":true}"#, "-b", "json:b", "--blind"]).with(0);
+    resolve(&seen).with(4);
+    assert!(!peer.typed("explain k -b json:b").out.contains("#1"), "--pick has other numbers");
+
+    let all = peer.typed("siblings resolve --all --pick latest --yes").with(0);
+    assert_eq!(all.out, "1 key resolved, 0 left\n");
+    assert_eq!(peer.typed("get k -b json:b").with(0).out, r#"{"n":[3],"paid":true}"#);
+
+    write_concurrently(&peer, "k", "1", ["2", "3"]);
+    resolve(&advised()).with(0);
+}
+
+#[test]
+fn a_merge_beyond_the_limits_refuses_further_writes_clearly_and_can_be_imported() {
+    let dir = directory();
+    let peer = Peer::start(&dir.path().join("first"));
+    let add = |name: usize| {
+        let text = format!(r#"{{"{name}":"{}"}}"#, "x".repeat(900_000));
+        peer.fed(&["put", "k", "-", "-b", "json:b", "--blind"], text.as_bytes())
+    };
+    (0..4).for_each(|name| _ = add(name).with(0));
+    let refused = add(4);
+    assert!(refused.err.contains("larger than its limits"), "{}", refused.err);
+
+    let other = Peer::start(&dir.path().join("second"));
+    other.fed(&["import", "-"], peer.typed("export").with(0).out.as_bytes()).with(0);
+    let [before, after] = [&peer, &other].map(|it| it.typed("get k -b json:b").with(0).out);
+    assert!(before.len() > 3_600_000 && before == after);
+}

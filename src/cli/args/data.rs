@@ -282,7 +282,7 @@ Examples:
 Without --context or --blind, put replaces the values on the replicas that it reaches. If all writes
 are at quorum, that is every value that was acknowledged before it. A concurrent write
 may be replaced, or may stay as a sibling. With --context, which `get -o json` prints, put never
-replaces a value that you have not seen.
+replaces a value that you have not seen. In a bucket named json:NAME, concurrent writes are merged.
 
 Of several conditional writes that race, only those succeed whose condition still holds. They need a
 majority of the key's replicas. If the condition does not hold, the command exits with 9.
@@ -306,7 +306,7 @@ pub(crate) struct PutArgs {
     /// The key, 1 byte to 4 KiB
     #[arg(value_name = "KEY", required_unless_present = "lines", conflicts_with = "lines")]
     pub key: Option<OsString>,
-    /// The value, up to 8 MiB; `-` reads standard input
+    /// The value, up to 8 MiB, or 1 MiB for a JSON document; `-` reads standard input
     #[arg(
         value_name = "VALUE|-",
         required_unless_present = "lines",

@@ -28,7 +28,8 @@ pub(super) const DESCRIPTION: &str = "\
 Any node takes any request. By default a request needs a quorum. With --available, or in a bucket \
 with that policy, every node also takes plain writes during a network split. A write with --context \
 never replaces a value that its writer has not seen, so concurrent ones are kept as siblings, and \
-`explain` shows how they came to conflict. A write without it overwrites what its replicas have.";
+`explain` shows how they came to conflict. A write without it overwrites what its replicas have. \
+In a bucket named json:NAME, concurrent changes of a JSON document are merged.";
 
 const START: &str = "\
 Start here:

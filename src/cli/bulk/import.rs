@@ -8,6 +8,7 @@
 
 use async_channel::Sender;
 use ringdove_client::Terms;
+use ringdove_core::document::is_within_limits;
 use ringdove_protocol::causality::Value;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::DataType;
@@ -203,8 +204,10 @@ impl Worker {
         for (sent, &index) in missing.iter().enumerate() {
             let put = self.client.put(key, entry.values[index].clone()).consistency(chosen);
             // Documents without a common past would be merged, and have their equal elements twice.
-            let is_side = key.is_document() && missing.len() + there.len() > 1;
-            let put = if is_side { put.context(WHOLE_DOCUMENT) } else { put.blind() };
+            // And only a whole one may exceed the limits, as a merge can.
+            let is_whole = key.is_document()
+                && (missing.len() + there.len() > 1 || !is_within_limits(&entry.values[index]));
+            let put = if is_whole { put.context(WHOLE_DOCUMENT) } else { put.blind() };
             // An imported value keeps its expiry, also if it has none.
             let mut write = put.no_default_ttl().into_write();
             if let Some(Some(writer)) = entry.writers.get(index) {

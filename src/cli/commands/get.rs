@@ -215,7 +215,7 @@ async fn conflict(client: &Client, key: &Key, got: &GetResponse, output: &Output
         explained(&[
             (key_command("explain", key, ""), "how it came about"),
             (key_command("siblings show", key, ""), "the ways to merge them"),
-            (render::pick_first_command(key, &shown.dots()), "keep only value #1"),
+            (render::pick_first_command(key, &shown.seen(key)), "keep only value #1"),
             (key_command("get", key, "--all"), "print all values"),
         ]),
     );

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use ringdove_protocol::causality::{
-    ContextError, Dot, DotSet, Resolve, Value, open_context, plain_context, seal_context,
+    ContextError, DotSet, Resolve, Value, open_context, plain_context, seal_context,
     seal_stamped_context, stamp_of_context,
 };
 use ringdove_protocol::fields::Malformed;
@@ -18,8 +18,8 @@ use ringdove_protocol::wire::{
 use super::annotation::{Annotation, Own};
 use super::context::{decode_base, encode_base, open, seal};
 use super::merge::Merge;
-use super::parse::parse_limited;
-use super::{merged, split_stored, text_in, to_stored, write};
+use super::parse::{parse_limited, parse_merged};
+use super::{PATCH_MARK, merged, split_stored, text_in, to_stored, write};
 
 pub(super) fn refused(problem: impl std::fmt::Display, remedy: &str) -> FailureReason {
     FailureReason::other(FailureCode::Refused, format!("{problem}; nothing was done; {remedy}"))
@@ -41,6 +41,8 @@ pub(super) fn annotated(
     operation: u128,
 ) -> Result<Bytes, FailureReason> {
     let is_whole = context == Some(WHOLE_DOCUMENT);
+    let of_patch = context.and_then(|it| it.strip_prefix(PATCH_MARK));
+    let (assigns_lists, context) = (context.is_none() || of_patch.is_some(), of_patch.or(context));
     let base = match context.filter(|it| !it.is_empty() && !is_whole) {
         None => Vec::new(),
         // Without the base, the write would seem to have changed everything.
@@ -53,15 +55,17 @@ pub(super) fn annotated(
     };
     let base = decode_base(&base).map_err(damaged)?;
     let remedy = "correct it, or use a bucket whose name does not begin with json:";
-    let document = parse_limited(text).map_err(|why| refused(why, remedy))?;
-    let annotation = write::annotate(&document, context.map(|_| &base), operation)
+    let document = if is_whole { parse_merged(text) } else { parse_limited(text) };
+    let document = document.map_err(|why| refused(why, remedy))?;
+    let annotation = write::annotate(&document, &base, assigns_lists, operation)
         .map_err(|why| refused(why, remedy))?;
     Ok(to_stored(document.text, &Annotation { is_whole, ..annotation }))
 }
 
 /// Removes the base from a context that only has to name writes.
 pub(super) fn shorten(context: &mut Bytes) {
-    *context = Bytes::copy_from_slice(plain_context(context));
+    *context =
+        Bytes::copy_from_slice(plain_context(context.strip_prefix(PATCH_MARK).unwrap_or(context)));
 }
 
 /// Annotates the document of a command, or refuses a command that is for another type.
@@ -162,18 +166,22 @@ pub(super) fn add_base(
 }
 
 /// The write that replaces the siblings of a read by their merge, on the terms of a client's write.
-/// `None` if they have a conflict, or their merge is too large.
+/// `None` if they have a conflict, and an error if their merge is too large.
 pub(super) fn collapsed(
     ring: &Ring,
     like: &Write,
     reply: GetReply,
     wall_ms: u64,
     operation: u128,
-) -> Option<Write> {
+) -> Result<Option<Write>, FailureReason> {
     let key = &like.put.key;
-    let mut reply = merge_reply(ring, key, reply).ok()?;
-    let [(_, Value { meta, bytes })]: [(Dot, Value); 1] = reply.values.try_into().ok()?;
-    let value = Some(annotated(ring, key, &bytes, Some(&reply.context), operation).ok()?);
+    let mut reply = merge_reply(ring, key, reply)?;
+    let [(_, Value { meta, bytes })] = &reply.values[..] else { return Ok(None) };
+    let value =
+        Some(annotated(ring, key, bytes, Some(&reply.context), operation).map_err(|_| {
+            let problem = "concurrent writes have made the document larger than its limits";
+            refused(problem, "read it, and write a smaller one with that context")
+        })?);
     shorten(&mut reply.context);
     let put = Put {
         value,
@@ -183,7 +191,7 @@ pub(super) fn collapsed(
         ..like.put.clone()
     };
     let ttl = meta.expires_at().map(|at| Ttl::until(at, wall_ms));
-    Some(Write::from(put).with_ttl(ttl).with_options(like.options.with_no_default_ttl(true)))
+    Ok(Some(Write::from(put).with_ttl(ttl).with_options(like.options.with_no_default_ttl(true))))
 }
 
 /// The fields in conflict, if a read has all siblings.

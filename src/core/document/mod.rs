@@ -48,7 +48,16 @@ pub const DOCUMENT_DEPTH_MAX: usize = 100;
 /// merge them all within a short turn.
 pub(crate) const SIBLING_BYTES_MAX: u64 = 4 << 20;
 
+/// Before a context, this marks the write of a merge patch, which assigns its lists.
+pub const PATCH_MARK: &[u8] = b"patch";
+
 const FORMAT: u8 = 1;
+
+/// Whether a client may write this text as a document. A merge can be larger, and so can its export.
+pub fn is_within_limits(text: &[u8]) -> bool {
+    // A value and its separator take at least two bytes.
+    text.len() < 2 * DOCUMENT_VALUES_MAX || parse::parse_limited(text).is_ok()
+}
 
 /// A document as it is stored: the format (u8), the text with its length (varint), and the annotation.
 fn to_stored(text: &str, annotation: &Annotation<'_>) -> Bytes {
@@ -115,7 +124,7 @@ pub(crate) fn count_sides(stored: &[(Dot, Value)]) -> Result<usize, Malformed> {
 /// `is_whole` is a side of a conflict.
 pub fn store_again(text: &[u8], id: u64, is_whole: bool) -> Result<Bytes, InvalidDocument> {
     let document = parse::parse(text)?;
-    let annotation = write::annotate(&document, None, id.into())?;
+    let annotation = write::annotate(&document, &Annotation::default(), true, id.into())?;
     Ok(to_stored(document.text, &Annotation { is_whole, ..annotation }))
 }
 

@@ -70,6 +70,11 @@ pub(super) fn parse_limited(bytes: &[u8]) -> Result<Document<'_>, InvalidDocumen
     scan(bytes, DOCUMENT_VALUES_MAX)
 }
 
+/// Parses a merged document that an import brings back. No read can merge more values than this takes.
+pub(super) fn parse_merged(bytes: &[u8]) -> Result<Document<'_>, InvalidDocument> {
+    scan(bytes, 16 * DOCUMENT_VALUES_MAX)
+}
+
 /// Parses a document of any size. A merge may exceed the limits of a write.
 pub(super) fn parse(bytes: &[u8]) -> Result<Document<'_>, InvalidDocument> {
     scan(bytes, usize::MAX)

@@ -258,10 +258,12 @@ impl<Origin: Copy + Eq + Hash> Documents<Origin> {
         let (failure, has_room) = match response {
             Response::GetReply(reply) if reply.values.len() > 1 => {
                 let first = &self.collapsing[&key][0].1.write;
-                if let Some(write) = collapsed(now.ring, first, reply, now.wall_ms, now.nonce) {
-                    return vec![self.ask(origin, Request::Put(write), Awaited::Collapse(key))];
+                match collapsed(now.ring, first, reply, now.wall_ms, now.nonce) {
+                    Ok(Some(write)) => {
+                        return vec![self.ask(origin, Request::Put(write), Awaited::Collapse(key))];
+                    }
+                    other => (other.err(), false),
                 }
-                (None, false)
             }
             // Other nodes may have filled the key again, and then the writes are refused once more.
             Response::Failure(reason) if reason.code() != FailureCode::TooManySiblings => {

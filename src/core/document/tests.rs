@@ -85,9 +85,13 @@ impl Store {
             Dot::new(self.actors[replica], self.writes),
             parse::parse_limited(text.as_bytes()).unwrap(),
         );
-        let annotation =
-            write::annotate(&document, Some(&context::decode_base(&seen.base).unwrap()), operation)
-                .unwrap();
+        let annotation = write::annotate(
+            &document,
+            &context::decode_base(&seen.base).unwrap(),
+            false,
+            operation,
+        )
+        .unwrap();
         let mut context = seen.context.clone();
         if is_retry {
             context.insert(dot);

@@ -21,18 +21,19 @@ struct Annotator<'a, 'b> {
     base_places: HashMap<(usize, u64), usize>,
     /// For each origin of the base its index in the result, once a place has kept it.
     kept_origins: Vec<Option<usize>>,
-    is_overwrite: bool,
+    assigns_lists: bool,
     result: Annotation<'a>,
 }
 
-/// The annotation of a write. An overwrite has no `base`. `operation` must differ between writes.
+/// The annotation of a write. `operation` must differ between writes. An overwrite and a patch *assign*
+/// their lists: they insert nothing, so two of them must not double the new elements that they share.
 pub(super) fn annotate<'a>(
     document: &Document<'_>,
-    base: Option<&Annotation<'a>>,
+    base: &Annotation<'a>,
+    assigns_lists: bool,
     operation: u128,
 ) -> Result<Annotation<'a>, InvalidDocument> {
-    let (hashes, is_overwrite, empty) = (document.hashes()?, base.is_none(), Annotation::default());
-    let base = base.unwrap_or(&empty);
+    let hashes = document.hashes()?;
     // A client may use an operation ID again, long after the replicas have forgotten it.
     let inputs =
         [operation as u64, (operation >> 64) as u64].into_iter().chain(base.parents.clone());
@@ -51,7 +52,7 @@ pub(super) fn annotate<'a>(
     };
     let kept_origins = vec![None; base.origins.len()];
     let mut annotator =
-        Annotator { document, hashes, base, base_places, kept_origins, is_overwrite, result };
+        Annotator { document, hashes, base, base_places, kept_origins, assigns_lists, result };
     annotator.add(0, 0, (!base.places.is_empty()).then_some(0));
     Ok(annotator.result)
 }
@@ -123,13 +124,17 @@ impl Annotator<'_, '_> {
         }
         let mut repeats = HashMap::<u64, u64>::default();
         let mut new_key = |node: usize| {
-            if !self.is_overwrite {
+            if !self.assigns_lists {
                 return hash_pair(b'+', self.result.origins[OWN].id, node as u64) | ANONYMOUS;
             }
-            // An overwrite inserts nothing, so two of them must not double the elements that they share.
             let value = self.hashes[node].value;
-            hash_pair(b'=', value, *repeats.entry(value).and_modify(|it| *it += 1).or_default())
-                | ANONYMOUS
+            loop {
+                let repeat = *repeats.entry(value).and_modify(|it| *it += 1).or_default();
+                let key = hash_pair(b'=', value, repeat) | ANONYMOUS;
+                if self.old_child(list, key).is_none() {
+                    return key;
+                }
+            }
         };
         keys.into_iter()
             .zip(elements)

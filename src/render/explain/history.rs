@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringdove_protocol::causality::{Actor, DotSet};
+use ringdove_protocol::key::is_document_bucket;
 use ringdove_protocol::ring::MemberNumber;
 use ringdove_protocol::wire::{Explanation, ReplicaInfo, ValueInfo};
 
@@ -96,7 +97,9 @@ impl<'a> History<'a> {
                 attempt_of: shown[..at].iter().position(same),
             });
         }
-        number_by_stamp(&mut values);
+        // `--pick` numbers the merged sides of a document, so its writes must not look like those.
+        let prefix = if is_document_bucket(&explanation.bucket) { "w" } else { "#" };
+        number_by_stamp(&mut values, prefix);
         let actors = actor_names(explanation, &values);
         History { explanation, values, actors }
     }
@@ -244,14 +247,14 @@ fn ordered(mut left: Vec<&ValueInfo>) -> Vec<&ValueInfo> {
 }
 
 /// Numbers the live values by timestamp, as `siblings show` does, whatever order the drawing needs.
-fn number_by_stamp(values: &mut [HistoryValue<'_>]) {
+fn number_by_stamp(values: &mut [HistoryValue<'_>], prefix: &str) {
     let mut live: Vec<usize> = (0..values.len()).filter(|at| values[*at].live).collect();
     live.sort_by(|a, b| {
         let key = |at: &usize| (values[*at].shown.written_at_ms, values[*at].shown.dot.clone());
         key(a).cmp(&key(b))
     });
     for (number, at) in live.into_iter().enumerate() {
-        values[at].label = format!("#{}", number + 1);
+        values[at].label = format!("{prefix}{}", number + 1);
     }
 }
 

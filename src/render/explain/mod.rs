@@ -102,7 +102,7 @@ pub(crate) fn explain_text(
         // The sides of a document are not the stored values that are labelled above.
         let commands = [
             key_command("siblings show", key, ""),
-            key_command("siblings resolve", key, "--pick NUMBER"),
+            key_command("siblings resolve", key, "--pick latest"),
         ];
         let _ = writeln!(
             text,

@@ -248,7 +248,7 @@ pub fn results(answer: Response) -> Result<Results, Reply> {
         Response::Results(answer) if !answer.results.is_empty() => Ok(answer),
         Response::PutReply(_) => Err(Reply::Error(
             "UNKNOWN too few nodes confirmed the write in time; it may have happened, and may still spread; \
-             an increment that is repeated may count twice"
+             a command that is repeated may take effect twice"
                 .to_owned(),
         )),
         other => Err(refusal(other)),

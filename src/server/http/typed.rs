@@ -73,7 +73,7 @@ pub(super) async fn explained(
             }
         }
     }
-    if wants_union {
+    if wants_union && !key.is_document() {
         remarks.union = union(context, key, timeout_ms).await;
     }
     explain_json(key, told, remarks)

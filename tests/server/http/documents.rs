@@ -228,3 +228,54 @@ fn the_history_shows_documents_and_a_revert_restores_their_merge() {
     put(addr, "[5]", &bad, "phone");
     assert_eq!(get(addr).text(), "[2,3,4,5]");
 }
+
+/// Changes the document on the side of a node, while the first node is cut off.
+fn available(addr: SocketAddr, method: &str, headers: &[(&str, &str)], text: &str) -> Answer {
+    let answer = ask(addr, &format!("{method} {PATH}?available"), headers, text.as_bytes());
+    assert_eq!(answer.status, 200, "{answer:?}");
+    answer
+}
+
+fn get_from_all(addr: SocketAddr) -> String {
+    eventually("all replicas answer", || match ask(addr, &format!("GET {PATH}?r=all"), &[], b"") {
+        read if read.status == 503 => Err(read.text()),
+        read => Ok(read.text()),
+    })
+}
+
+#[test]
+fn a_first_attempt_that_turns_up_after_its_retry_brings_nothing_back() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let [a, b, _] = cluster.addrs[..] else { panic!() };
+    let first = put(a, "[]", &get(a), "shop");
+    cluster.cut_off_first();
+    let context = ("ringdove-context", first.header("ringdove-context").unwrap());
+    for (addr, age) in [(a, "0"), (b, "1")] {
+        let headers = [context, ("idempotency-key", "once"), ("idempotency-age-ms", age)];
+        available(addr, "PUT", &headers, "[1,2]");
+    }
+    for text in ["[1,2,3]", "[3]", "[3,4]"] {
+        let read = available(b, "GET", &[], "");
+        available(
+            b,
+            "PUT",
+            &[("ringdove-context", read.header("ringdove-context").unwrap())],
+            text,
+        );
+    }
+    cluster.links.heal();
+    assert_eq!(get_from_all(b), "[3,4]");
+}
+
+#[test]
+fn equal_concurrent_patches_double_no_element() {
+    let cluster = Cluster::start(&[1, 1, 1]);
+    let [a, b, _] = cluster.addrs[..] else { panic!() };
+    assert_eq!(ask(a, &format!("PUT {PATH}?w=all"), &[], br#"{"tags":["a"]}"#).status, 200);
+    cluster.cut_off_first();
+    for addr in [a, b] {
+        available(addr, "PATCH", &[PATCH], r#"{"tags":["a","a","b"],"at":[3,3]}"#);
+    }
+    cluster.links.heal();
+    assert_eq!(get_from_all(b), r#"{"tags":["a","a","b"],"at":[3,3]}"#);
+}

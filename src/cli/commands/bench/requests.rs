@@ -53,10 +53,13 @@ impl Requests {
         Requests { args: args.clone(), random: ChaCha8Rng::seed_from_u64(args.seed), choice }
     }
 
-    /// Random bytes for the values.
+    /// Random bytes for the values. In a bucket of documents they are the digits of a number.
     pub(super) fn value(&mut self) -> Bytes {
         let mut value = vec![0; self.args.value_bytes as usize];
         self.random.fill_bytes(&mut value);
+        if ringdove_protocol::key::is_document_bucket(&self.args.bucket) {
+            value.iter_mut().for_each(|byte| *byte = b'1' + *byte % 9);
+        }
         value.into()
     }
 

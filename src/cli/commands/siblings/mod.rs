@@ -127,7 +127,7 @@ async fn show_one(
     if all > 1 {
         let values = Vec::from_iter(got.values.iter().map(|(_, value)| value.bytes.clone()));
         let merge = render::merge_command(&key, ancestry.as_ref(), render::can_unite(&values));
-        let seen = shown.dots();
+        let seen = shown.seen(&key);
         let commands = merge.into_iter().chain([
             render::pick_first_command(&key, &seen),
             render::resolve_command(&key, "--value MERGED", &seen),

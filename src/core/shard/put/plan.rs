@@ -193,7 +193,7 @@ fn check_siblings(
     let bytes = value_bytes(put) as u64 + staying().map(|(_, it)| u64::from(it.len)).sum::<u64>();
     // A read must get all siblings of a document to merge them.
     let limit = match put.key.is_document() && bytes > SIBLING_BYTES_MAX {
-        true => 2,
+        true => values.len().max(2),
         false => core.config.siblings_max,
     };
     // Repair ignores the limit, so a key can be above it. A write that adds no sibling must still

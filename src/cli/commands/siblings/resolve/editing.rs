@@ -133,8 +133,9 @@ fn side<'a>(key: &Key, label: &'a str, bytes: &'a [u8]) -> Result<Side<'a>, CliE
 
 /// The advice when editing gave no value. `draft` is the file with the user's work, if there is any.
 fn way_on(key: &Key, shown: &NumberedValues, draft: Option<&Draft>, ttl_flags: &str) -> String {
-    let resolve =
-        |flags: &str| render::resolve_command(key, &format!("{flags}{ttl_flags}"), &shown.dots());
+    let resolve = |flags: &str| {
+        render::resolve_command(key, &format!("{flags}{ttl_flags}"), &shown.seen(key))
+    };
     match draft {
         Some(draft) => {
             let write = resolve(&format!("--edited {}", shell::path(draft.path())));
@@ -142,7 +143,10 @@ fn way_on(key: &Key, shown: &NumberedValues, draft: Option<&Draft>, ttl_flags: &
         }
         None => error::explained(&[
             (key_command("siblings resolve", key, &format!("--edit{ttl_flags}")), "again"),
-            (resolve("--value ''"), "to write an empty value"),
+            (
+                resolve(if key.is_document() { "--value '{}'" } else { "--value ''" }),
+                "to write an empty value",
+            ),
         ]),
     }
 }

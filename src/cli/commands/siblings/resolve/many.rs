@@ -2,11 +2,12 @@
 //!
 //! Invariant: each key that still has a conflict afterwards is listed, with the reason.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ringdove_client::{GetResponse, RequestError};
-use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
-use ringdove_protocol::wire::{KeyBounds, Level};
+use ringdove_protocol::key::{Key, VALUE_BYTES_MAX, is_document_bucket};
+use ringdove_protocol::wire::{KeyBounds, Level, TypedKey};
 use serde::Serialize;
 
 use super::merging::{by_history, reason};
@@ -32,6 +33,8 @@ use crate::merge::union_of;
 
 /// How many keys are resolved at once. Each may have many large values.
 const IN_FLIGHT: u16 = 32;
+/// With more conflicts than these, every document is read.
+const LISTED_CONFLICTS: u32 = 1_000;
 
 /// What has happened to a key.
 enum Resolution {
@@ -67,7 +70,7 @@ pub(super) async fn resolve_many(
     let scope = bucket.as_ref().map_or("all buckets".to_owned(), |it| format!("bucket {it}"));
     note_empty_prefix(args.prefix.as_deref(), args.bucket.name(), output);
     let client = connect(common).await?;
-    let Conflicts { found, silent } = conflicts(&client, bucket.clone(), 1).await?;
+    let Conflicts { found, silent } = conflicts(&client, bucket.clone(), LISTED_CONFLICTS).await?;
     siblings_caveats(&found, &silent).iter().for_each(|caveat| output.note(caveat));
     let prefix = args.prefix.as_ref().map(|it| it.as_encoded_bytes().to_vec()).unwrap_or_default();
     let pages = KeyPages::new(
@@ -75,7 +78,13 @@ pub(super) async fn resolve_many(
         KeyRange { bucket, prefix, bounds: KeyBounds::default() },
         String::new(),
     )?;
-    let keys = KeyFile::listed(pages, |it| it.info.siblings > 1, output).await?;
+    // A list of keys shows one value for each document, so only the list of conflicts tells theirs.
+    let listed = BTreeSet::from_iter(found.keys.iter().map(|it| (&it.bucket[..], &it.key[..])));
+    let may_conflict = |TypedKey { info, .. }: &TypedKey| match is_document_bucket(&info.bucket) {
+        true => found.more || listed.contains(&(&info.bucket[..], &info.key[..])),
+        false => info.siblings > 1,
+    };
+    let keys = KeyFile::listed(pages, may_conflict, output).await?;
     if keys.count > 0 && !args.yes && !args.dry_run {
         let deed =
             if args.merge.is_some() { "merge the values" } else { "keep only the latest value" };

@@ -216,6 +216,13 @@ impl Replacement<'_> {
             let delete = self.client.delete(self.key).context(context).consistency(self.writing);
             done.siblings = delete.await?.siblings;
         }
+        // Only a read tells whether the stored writes of a document conflict.
+        if done.siblings > 1
+            && self.key.is_document()
+            && let Ok(read) = self.client.get(self.key).consistency(self.writing).await
+        {
+            done.siblings = read.values.len() as u16 + read.omitted;
+        }
         Ok(done)
     }
 }
@@ -223,12 +230,14 @@ impl Replacement<'_> {
 /// Fails if the key has a value that the person who chose has not seen.
 fn check_seen(key: &Key, shown: &NumberedValues, seen: &[String]) -> Result<(), CliError> {
     let unseen = shown.values.iter().filter(|value| !seen.contains(&value.dot)).count();
-    if seen.is_empty() || unseen == 0 {
+    if seen.is_empty() || shown.seen(key).iter().all(|name| seen.iter().any(|it| it == name)) {
         return Ok(());
     }
+    let what =
+        if unseen == 0 { "a version".to_owned() } else { count(unseen as u64, "value", "values") };
     Err(CliError::new(
         Exit::Conflict,
-        format!("{key} has {} that --seen does not name", count(unseen as u64, "value", "values")),
+        format!("{key} has {what} that --seen does not name"),
         "nothing was written",
         format!("look again: {}", key_command("siblings show", key, "")),
     ))
