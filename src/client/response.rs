@@ -53,6 +53,14 @@ impl GetResponse {
         Version::of_read(&self.values, self.omitted, &self.context)
     }
 
+    /// When the last of the values expires, in milliseconds since 1970. `None` if one of them has no
+    /// TTL, or was omitted.
+    pub fn expires_at(&self) -> Option<u64> {
+        let all: Option<Vec<u64>> =
+            self.values.iter().map(|(_, it)| it.meta.expires_at()).collect();
+        all.filter(|_| self.omitted == 0)?.into_iter().max()
+    }
+
     /// The bytes of the only value. `None` if the key has no value, or has siblings.
     pub fn bytes(&self) -> Option<&Bytes> {
         match self.values.as_slice() {

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::operation_id::now_ms;
 use super::request::Boxed;
 use super::retrying::Attempts;
 use super::{
     Client, GetRequest, GetResponse, InvalidRequest, PutRequest, PutResponse, RequestError,
 };
 use ringdove_protocol::key::Key;
-use ringdove_protocol::wire::Level;
+use ringdove_protocol::wire::{Level, Ttl};
 
 /// For how long an update is retried by default. A failed node is noticed well within that.
 const RETRY_PERIOD: Duration = Duration::from_secs(30);
@@ -59,7 +60,8 @@ impl<E: From<RequestError>> Client<E> {
     ///
     /// The read and the write are [retried](PutRequest::retry_for) for 30 seconds, but `change` runs
     /// only once. After [`RequestError::Unknown`] its result may have been written, so a second update
-    /// could apply the change twice. The new value does not inherit the TTL of the old ones.
+    /// could apply the change twice. Without a [TTL](UpdateRequest::ttl) of its own, the new value
+    /// [expires](GetResponse::expires_at) when the old ones would have.
     ///
     /// ```no_run
     /// # use ringdove_client::{Client, Key, RequestError, Update};
@@ -138,7 +140,10 @@ where
         }
         let update = change(&read)?;
         match update {
-            Update::Put(value) => write.put.value = Some(value),
+            Update::Put(value) => {
+                write.put.value = Some(value);
+                write.ttl = write.ttl.or_else(|| Some(Ttl::until(read.expires_at()?, now_ms())));
+            }
             // A delete has no value that could expire.
             Update::Delete => write.ttl = None,
             Update::Keep => return Ok(None),

@@ -5,7 +5,7 @@
 
 use ringdove_io::text::{self, Decoder};
 use ringdove_protocol::key::{Key, VALUE_BYTES_MAX};
-use ringdove_protocol::wire::{Consistency, Get, Level, Outcome, Put, Request, Response, Write};
+use ringdove_protocol::wire::{Consistency, Get, Level, Outcome, Put, Request, Response};
 use serde::Deserialize;
 
 use super::content::not_text;
@@ -14,7 +14,7 @@ use super::preconditions::check_unconditional;
 use super::problem::Problem;
 use super::query::Query;
 use super::writes::{
-    EXPIRED, WriteSummary, basis, checked_age, deadline, operation_of, with_expiry, with_ttl_text,
+    EXPIRED, WriteSummary, basis, deadline, operation_of, with_age, with_expiry, with_ttl_text,
     writer,
 };
 use crate::render::{get_json, put_json};
@@ -178,8 +178,7 @@ pub(crate) fn request(
         forwarded: false,
     };
     let at_ms = line.expires_at.map(|text| deadline("`expires_at`", &text)).transpose()?;
-    let age_ms = checked_age(line.idempotency_age_ms, put.again)?;
-    let write = Write { age_ms, ..Write::from(put).with_options(parameters.write.options()) };
+    let write = with_age(put, line.idempotency_age_ms)?.with_options(parameters.write.options());
     let write =
         with_expiry(with_ttl_text(write, line.ttl)?, at_ms, now_ms).map_err(
             |problem| match problem.code {
@@ -235,7 +234,7 @@ pub(crate) fn result(asked: &LineRequest, reply: Option<Response>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ringdove_protocol::wire::{Basis, Ttl};
+    use ringdove_protocol::wire::{Basis, Ttl, Write};
 
     use super::*;
 

@@ -93,8 +93,8 @@ impl<'a> From<&'a ChangedKey> for ChangeJson<'a> {
     }
 }
 
-/// Renders a page as JSON.
-pub(crate) fn page_response(page: &ChangePage) -> FullResponse {
+/// Renders a page as JSON. A write that has met a `quorum` can hide only at that many members.
+pub(crate) fn page_response(page: &ChangePage, quorum: usize) -> FullResponse {
     #[derive(Serialize)]
     struct PageJson<'a> {
         changes: Vec<ChangeJson<'a>>,
@@ -102,6 +102,7 @@ pub(crate) fn page_response(page: &ChangePage) -> FullResponse {
         reset: bool,
         more: bool,
         missing: &'a [String],
+        complete: bool,
     }
     json(json_line(&PageJson {
         changes: page.changes.iter().map(ChangeJson::from).collect(),
@@ -109,6 +110,7 @@ pub(crate) fn page_response(page: &ChangePage) -> FullResponse {
         reset: page.is_reset,
         more: page.has_more,
         missing: &page.missing,
+        complete: page.missing.len() < quorum,
     }))
 }
 

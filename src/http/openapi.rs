@@ -157,7 +157,7 @@ mod tests {
         let mut page =
             ChangePage::new(vec![ChangedKey::new("b", "k", true)], FeedCursor::seal(vec![1]));
         page.missing = some();
-        let page = crate::http::feed::page_response(&page);
+        let page = crate::http::feed::page_response(&page, 2);
         check("ChangePage", &serde_json::from_slice::<Value>(page.body()).unwrap());
         let policies = crate::render::policies_json(&[("a*".parse().unwrap(), Default::default())]);
         check("Policies", &serde_json::from_str::<Value>(&policies).unwrap());

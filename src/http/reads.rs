@@ -10,10 +10,11 @@ use ringdove_client::GetResponse;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::types::DataType;
 use ringdove_protocol::wire::{
-    Action, Command, Commands, Get, GetReply, KeyBounds, KeyQuery, KeyState, Level, Operation,
-    Read, SiblingList, Source, TypedKeyPage,
+    Action, Command, Commands, Consistency, Get, GetReply, KeyBounds, KeyQuery, KeyState, Level,
+    Operation, Read, SiblingList, Source, TypedKeyPage,
 };
 use serde::Serialize;
+use serde_json::value::RawValue;
 
 use super::headers::{self, CONTEXT, FLOOR, set, set_context, set_short};
 use super::negotiation::Preferences;
@@ -177,7 +178,7 @@ fn values_response<T: Serialize>(
         _ => json(json_line(&as_json())),
     };
     let headers = response.headers_mut();
-    if let Some(at) = last_expiry(read) {
+    if let Some(at) = read.expires_at() {
         set(headers, "ringdove-expires-at", words::time(at));
     }
     set(headers, "vary", "accept");
@@ -217,9 +218,20 @@ pub(crate) fn keys(bucket: String, mut query: Query) -> Result<KeyQuery, Problem
     Ok(question)
 }
 
-/// Renders a page of a list.
-pub(crate) fn key_page(page: &TypedKeyPage) -> FullResponse {
-    let mut response = json(render::key_page_json(page));
+/// Takes the terms on which a list reads the values of its keys, if it is to have them.
+pub(crate) fn listed_values(
+    query: &mut Query,
+    available: bool,
+) -> Result<Option<Consistency>, Problem> {
+    if !query.switch("values")? {
+        return Ok(None);
+    }
+    Ok(Some(Consistency { available, ..query.reading()? }))
+}
+
+/// Renders a page of a list, with the `reads` of its first keys.
+pub(crate) fn key_page(page: &TypedKeyPage, reads: Option<&[Box<RawValue>]>) -> FullResponse {
+    let mut response = json(render::key_page_json(page, reads));
     set_short(response.headers_mut(), !page.missing.is_empty());
     response
 }
@@ -252,14 +264,6 @@ fn source(source: Source) -> &'static str {
     }
 }
 
-/// When the last of the values expires. `None` if one of them has no TTL, or was omitted from the
-/// reply.
-fn last_expiry(read: &GetResponse) -> Option<u64> {
-    let all: Option<Vec<u64>> =
-        read.values.iter().map(|(_, value)| value.meta.expires_at()).collect();
-    all.filter(|_| read.omitted == 0)?.into_iter().max()
-}
-
 /// The error for a key without a value.
 fn no_value(key: &Key, source: Source) -> Problem {
     let hint = match source {
@@ -276,7 +280,7 @@ fn no_value(key: &Key, source: Source) -> Problem {
 /// The error for a key with several values where one was expected.
 fn conflict(key: &Key, count: usize, read: &GetResponse) -> Problem {
     let expires = read.values.iter().any(|(_, value)| value.meta.expires_at().is_some());
-    let ttl = match (last_expiry(read), expires) {
+    let ttl = match (read.expires_at(), expires) {
         (Some(_), _) => " and this ringdove-expires-at; without it the result never expires",
         (None, true) => "; some of them expire, but the result only if you send ringdove-ttl",
         (None, false) => "",

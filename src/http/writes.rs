@@ -54,8 +54,6 @@ pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Wri
         level: chosen.sent_level(),
         strict: chosen.strict,
         operation: operation.unwrap_or_else(rand::random),
-        // HTTP clients do not say whether a request is a retry, so every request with a key looks
-        // for an earlier attempt.
         again: operation.is_some(),
         writer: writer(headers)?,
         timeout_ms: query.timeout()?,
@@ -63,8 +61,7 @@ pub(crate) fn put(key: Key, mut query: Query, headers: &HeaderMap) -> Result<Wri
     };
     query.end()?;
     let age_ms = headers::text(headers, &IDEMPOTENCY_AGE)?.map(|text| text.parse()).transpose();
-    let age_ms = checked_age(age_ms.map_err(|_| invalid_age())?, put.again)?;
-    let write = Write { age_ms, ..Write::from(put).with_options(chosen.options()) };
+    let write = with_age(put, age_ms.map_err(|_| invalid_age())?)?.with_options(chosen.options());
     with_ttl_text(write, headers::text(headers, &TTL)?)
 }
 
@@ -83,11 +80,13 @@ pub(crate) fn take_context(
     Ok(body)
 }
 
-/// The stated age of the first attempt at a write. A request that states 0 is that attempt itself.
-pub(super) fn checked_age(age_ms: Option<u64>, has_key: bool) -> Result<Option<u64>, Problem> {
+/// A write with the stated age of its first attempt. A request that states 0 is that attempt itself, and
+/// needs no lookup. Any other request with an idempotency key may be a retry.
+pub(super) fn with_age(put: Put, age_ms: Option<u64>) -> Result<Write, Problem> {
     match age_ms {
-        Some(_) if !has_key => Err(invalid_age()),
-        _ => Ok(age_ms.filter(|ms| *ms > 0)),
+        Some(_) if !put.again => Err(invalid_age()),
+        Some(0) => Ok(Write::from(Put { again: false, ..put })),
+        _ => Ok(Write { age_ms, ..Write::from(put) }),
     }
 }
 
@@ -402,7 +401,7 @@ mod tests {
         assert!(!write("", &[]).unwrap().put.again);
         let aged = |text| write("", &[("idempotency-key", "a"), ("idempotency-age-ms", text)]);
         assert_eq!(aged("1500").unwrap().age_ms, Some(1_500));
-        assert_eq!(aged("0").unwrap().age_ms, None);
+        assert!(aged("0").is_ok_and(|it| it.age_ms.is_none() && !it.put.again));
         assert!(aged("1.5s").is_err() && write("", &[("idempotency-age-ms", "1")]).is_err());
     }
 

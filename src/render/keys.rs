@@ -2,6 +2,7 @@
 
 use ringdove_protocol::wire::{KeyTypes, TypedKey, TypedKeyPage};
 use serde::Serialize;
+use serde_json::value::RawValue;
 
 use super::{JsonBytes, json_line};
 
@@ -49,13 +50,15 @@ pub(crate) fn key_text(key: &[u8]) -> String {
 
 /// A page of keys as `{keys: [{bucket, key, siblings}], next, missing, complete}`. `next` is empty
 /// on the last page.
-pub(crate) fn key_page_json(page: &TypedKeyPage) -> String {
+pub(crate) fn key_page_json(page: &TypedKeyPage, reads: Option<&[Box<RawValue>]>) -> String {
     #[derive(Serialize)]
     struct Page<'a> {
         keys: Vec<KeyJson<'a>>,
         next: &'a str,
         missing: &'a [String],
         complete: bool,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        reads: Option<&'a [Box<RawValue>]>,
     }
     let keys = page.keys.iter().map(KeyJson::typed);
     json_line(&Page {
@@ -63,5 +66,6 @@ pub(crate) fn key_page_json(page: &TypedKeyPage) -> String {
         next: &page.next,
         missing: &page.missing,
         complete: page.missing.is_empty(),
+        reads,
     })
 }

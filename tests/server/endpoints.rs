@@ -179,6 +179,11 @@ fn updates_merge_siblings_and_lose_nothing_while_their_node_is_killed() {
     let list = key("list");
     assert_eq!(lines(&get(&client, "list", Level::Quorum).unwrap()).len(), WRITERS * UPDATES);
     assert_eq!(block_on(client.update(&list, |_| Ok(Update::Keep)).send()).unwrap(), None);
+    let deadline = || get(&client, "list", Level::Quorum).unwrap().expires_at();
+    block_on(client.update(&list, |_| Ok(Update::put("a"))).ttl(100 * TIMEOUT).send()).unwrap();
+    let first = deadline();
+    block_on(client.update(&list, |_| Ok(Update::put("b"))).send()).unwrap();
+    assert!(first.is_some() && deadline() == first, "an update keeps the TTL");
     let delete = client.update(&list, |_| Ok(Update::Delete)).ttl(TIMEOUT);
     assert_eq!(block_on(delete.send()).unwrap().unwrap().siblings, 0);
     block_on(client.counter(&key("visits")).add(1).send()).unwrap();

@@ -112,7 +112,7 @@ pub use self::core::hybrid_clock::HybridClock;
 pub use config::ShardConfig;
 pub use dispatch::fast_path::Sender;
 pub use event::{BatchOrigin, Effect, Event, FeedPart, Gathered, Now, Origin};
-pub use feed::merge_changes;
+pub use feed::{merge_changes, smallest_quorum};
 pub use flow_control::load_shedding::Round;
 pub use flow_control::room::{BUSY_LANE_BYTES, FullLanes, RequestMemory};
 pub use flow_control::shared_limit::{Claim, SharedLimit};

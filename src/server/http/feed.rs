@@ -13,6 +13,7 @@ use hyper::body::Frame;
 use hyper::header::{CONNECTION, HeaderValue, VARY};
 use hyper::http::request::Parts;
 use hyper::{Response, StatusCode};
+use ringdove_core::shard::smallest_quorum;
 use ringdove_io::rt;
 use ringdove_protocol::key::DEFAULT_BUCKET;
 use ringdove_protocol::wire::{
@@ -60,7 +61,8 @@ pub(super) async fn answer(
             }
         }
     };
-    let mut response = negotiation::select(&head.headers, feed::page_response(&page))?;
+    let quorum = context.view().map_or(1, |view| smallest_quorum(&view.ring));
+    let mut response = negotiation::select(&head.headers, feed::page_response(&page, quorum))?;
     response.headers_mut().insert(VARY, HeaderValue::from_static("accept"));
     Ok(body::sized(&context.connection.memory, response))
 }

@@ -10,18 +10,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{
-    ClusterAnswer, KeyBounds, KeyQuery, Request, Response, TypedKeyPage,
+    ClusterAnswer, Consistency, Get, KeyBounds, KeyQuery, Request, Response, TypedKey, TypedKeyPage,
 };
 use serde::Serialize;
+use serde_json::value::RawValue;
 
-use super::ask::{RequestContext, ask};
+use super::ask::{Asked, RequestContext, ask};
+use crate::http::FullResponse;
+use crate::http::batch_lines::{self, LineRequest};
 use crate::http::problem::Problem;
 use crate::http::query::Query;
 use crate::http::reads;
 
 /// After this time the keys found so far are returned.
 const LIST_TIME_BUDGET: Duration = Duration::from_secs(1);
+/// After this many bytes a page gets no further values.
+const VALUE_BYTES_BUDGET: usize = 1 << 20;
+/// How many of those values are read at once.
+const READS_IN_FLIGHT: usize = 16;
 /// How many keys are asked for at a time while buckets are counted.
 const COUNTED_KEYS_PER_PAGE: u32 = 5_000;
 
@@ -36,8 +45,58 @@ pub(super) fn is_available(
     Ok(query.switch("available")? || policy.is_some_and(|it| it.available))
 }
 
+/// Answers a request for the keys of a bucket.
+pub(super) async fn answer(
+    context: &RequestContext,
+    bucket: String,
+    mut query: Query,
+) -> Result<FullResponse, Problem> {
+    let bounds = reads::key_bounds(&mut query)?;
+    let is_available = is_available(context, &mut query, Some(&bucket))?;
+    let reading = reads::listed_values(&mut query, is_available)?;
+    let asked = reads::keys(bucket, query)?;
+    let timeout_ms = asked.patience_ms;
+    let page = list(context, asked, bounds, is_available).await?;
+    let values = match reading {
+        Some(chosen) => Some(values(context, &page, chosen, timeout_ms).await?),
+        None => None,
+    };
+    Ok(reads::key_page(&page, values.as_deref()))
+}
+
+/// Reads the keys of a page from its beginning, until the answers are large or have taken long.
+async fn values(
+    context: &RequestContext,
+    page: &TypedKeyPage,
+    chosen: Consistency,
+    timeout_ms: u32,
+) -> Result<Vec<Box<RawValue>>, Problem> {
+    let start = |TypedKey { info, .. }: &TypedKey| {
+        let (key, level) = (Key::new(&info.bucket, &info.key)?, chosen.sent_level());
+        let get =
+            Get { key: key.clone(), floor: Bytes::new(), level, timeout_ms, forwarded: false };
+        let request = Request::from(get).with_options(chosen.options());
+        let allowed = context.access.check(&request.spec(), context.clock.wall_ms());
+        allowed.map_err(|denial| Problem::forbidden(denial.to_string()))?;
+        let asked = Asked::start(context, request, Duration::ZERO);
+        Ok::<_, Problem>((LineRequest::Read(key), asked.map_err(|_| Problem::stopping())?))
+    };
+    let (began, mut answers, mut bytes) = (Instant::now(), Vec::new(), 0);
+    for keys in page.keys.chunks(READS_IN_FLIGHT) {
+        for (line, mut asked) in keys.iter().map(start).collect::<Result<Vec<_>, _>>()? {
+            let answer = batch_lines::result(&line, asked.reply(context).await?.ok());
+            bytes += answer.len();
+            answers.push(RawValue::from_string(answer).expect("an answer is JSON"));
+            if bytes >= VALUE_BYTES_BUDGET || began.elapsed() >= LIST_TIME_BUDGET / 2 {
+                return Ok(answers);
+            }
+        }
+    }
+    Ok(answers)
+}
+
 /// The keys that a client asks for, from as many pages as it takes. With bounds they are sorted.
-pub(super) async fn list(
+async fn list(
     context: &RequestContext,
     asked: KeyQuery,
     bounds: Option<KeyBounds>,

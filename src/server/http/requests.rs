@@ -281,14 +281,7 @@ async fn handle_other_route(
             query.end()?;
             Ok(json(openapi::document()))
         }
-        Route::Bucket(bucket) => {
-            let mut query = query;
-            let bounds = reads::key_bounds(&mut query)?;
-            let is_available = keys::is_available(context, &mut query, Some(&bucket))?;
-            let list =
-                keys::list(context, reads::keys(bucket, query)?, bounds, is_available).await?;
-            Ok(reads::key_page(&list))
-        }
+        Route::Bucket(bucket) => keys::answer(context, bucket, query).await,
     }
 }
 

@@ -114,3 +114,27 @@ fn a_list_without_a_quorum_is_an_error_unless_it_is_available() {
     let feed = cluster.http(0, "GET /v1/changes/b?available&timeout=20s&prefix=%ff", "");
     assert_eq!(feed.json()["missing"].as_array().map(Vec::len), Some(2));
 }
+
+#[test]
+fn a_page_has_the_values_of_its_first_keys_if_asked() {
+    let cluster = Cluster::start(&[2]);
+    let mut http = Http::to(cluster.addrs[0]);
+    let large = "x".repeat(1 << 20);
+    let values =
+        Vec::from_iter((0..40).map(|it| if it == 35 { large.clone() } else { it.to_string() }));
+    for (number, value) in values.iter().enumerate() {
+        assert_eq!(
+            http.ask(&format!("PUT /v1/kv/b/{number:02}"), &[], value.as_bytes()).status,
+            200
+        );
+    }
+    let page = http.ask("GET /v1/kv/b?sorted&values&r=one", &[], b"").json();
+    let reads = page["reads"].as_array().unwrap();
+    // A busy machine ends the values earlier than the large one does.
+    assert!((1..=36).contains(&reads.len()) && page["keys"].as_array().unwrap().len() == 40);
+    for (number, read) in reads.iter().enumerate() {
+        assert_eq!(read["key"], page["keys"][number]["key"]);
+        assert_eq!(read["values"][0]["value"], values[number]);
+    }
+    assert_eq!(http.ask("GET /v1/kv/b?r=one", &[], b"").status, 400);
+}

@@ -125,7 +125,7 @@ fn members_with_gaps(positions: &FeedPositions) -> usize {
 
 /// The number of replicas that a quorum read asks, in the partition that has the fewest. A read may
 /// find none of the other replicas if that many have gaps.
-fn smallest_quorum(ring: &Ring) -> usize {
+pub fn smallest_quorum(ring: &Ring) -> usize {
     let replicas = ring.partitions.iter().map(|partition| partition.row.len()).min();
     Level::Quorum.needed(replicas.unwrap_or(1)).max(1)
 }

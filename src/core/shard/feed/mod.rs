@@ -36,7 +36,7 @@ use crate::storage::{Batch, SavedJournal};
 use polls::Polls;
 use readers::{PollId, Readers};
 
-pub use merge::merge_changes;
+pub use merge::{merge_changes, smallest_quorum};
 
 /// Continues a saved journal, unless the log has changed since it was saved.
 pub(super) fn restore_journal(core: &mut Core, bytes: &[u8]) -> Result<(), Malformed> {

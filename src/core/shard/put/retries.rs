@@ -205,9 +205,12 @@ impl Puts {
         }
     }
 
-    /// Takes the next step of a lookup if no answer is outstanding, and otherwise lets it wait.
+    /// Takes the next step of a lookup if no answer is worth waiting for. That step still waits for a
+    /// slow or remote replica if the write needs it for a majority.
     fn advance_lookup(&mut self, core: &mut Core, hints: &mut Hints, id: u64, lookup: RetryLookup) {
-        if !lookup.is_overdue && (!lookup.pending.is_empty() || lookup.loading) {
+        let view = core.view.as_ref().expect("admitted only with a ring");
+        let is_prompt = |it: &MemberNumber| view.is_near(*it) && !view.slow.contains(it);
+        if !lookup.is_overdue && (lookup.pending.iter().any(is_prompt) || lookup.loading) {
             self.retry_lookups.restore(id, lookup);
         } else if let Some(lookup) = self.take_step(core, hints, id, lookup) {
             self.retry_lookups.restore(id, lookup);
@@ -288,7 +291,9 @@ impl Puts {
             let request = Request::Operation(it.with_timeout_ms(write.put.timeout_ms));
             return core.ready.push_back(Ready::Coordinate(reply_to, Box::new(request)));
         }
-        (write.put.again, write.age_ms) = (false, None);
+        write.put.again = false;
+        // A merge must know which writes of a document were retries. Their age tells it.
+        write.age_ms.take_if(|_| !write.put.key.is_document());
         if view.is_replica(token.slot()) || is_serial {
             core.ready.push_back(Ready::Coordinate(reply_to, Box::new(Request::Put(write))));
         } else {
