@@ -4,7 +4,6 @@ python3 driver.py blocking|asyncio
 """
 
 import asyncio
-import inspect
 import json
 import sys
 
@@ -33,7 +32,7 @@ def options_of(call):
 
 
 async def done(result):
-    return await result if inspect.isawaitable(result) else result
+    return await result if IS_ASYNC else result
 
 
 class Driver:
@@ -54,7 +53,7 @@ class Driver:
             case "next":
                 item = await anext(self.stream) if IS_ASYNC else next(self.stream)
                 if isinstance(item, ringdove.Progress):
-                    return vars(item) | {"changed": sorted(item.changed), "copy": self.copy}
+                    return {"changed": sorted(item.changed), "cursor": item.cursor, "caught_up": item.caught_up, "copy": self.copy}
                 return item
         merge = None if call.get("no_merge") else lambda siblings: sorted({it for one in siblings for it in one})
         bucket = self.client.bucket(call["bucket"], merge=merge, codec=ringdove.BYTES if call.get("bytes") else ringdove.JSON)

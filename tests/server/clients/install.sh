@@ -38,7 +38,7 @@ case $1 in
         rm -rf node_modules package-lock.json
         echo '{"type": "module"}' >package.json
         npm install --silent --offline --no-audit --no-fund "$copy"/ringdove-*.tgz
-        cp "$root"/tests/server/clients/{driver,shopper}.mjs "$root/examples/notes.ts" .
+        cp "$root"/tests/server/clients/{driver,shopper}.mjs "$root/examples/notes.ts" "$root"/tools/clients/typescript/tests/*.mjs .
         example node_modules/ringdove/README.md ts >readme.ts
         example "$root/src/docs/cart.md" ts >cart.ts
         tsc --strict --skipLibCheck --target es2026 --module nodenext --typeRoots "$PROGRAMS/node/node_modules/@types" --types node ./*.ts

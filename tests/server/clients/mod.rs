@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use self::drivers::Driver;
 use crate::peers::Peer;
-use crate::tools::free_addr;
+use crate::tools::{free_addr, node_config};
 use crate::{Cluster, eventually};
 
 #[test]
@@ -445,4 +445,63 @@ fn a_token_for_one_bucket_works_over_tls_at_all_members() {
     }
     cluster.kill(0);
     all.iter_mut().for_each(|client| assert_eq!(client.get("k"), json!(["a"])));
+}
+
+#[test]
+#[ignore = "needs Python and Node.js"]
+fn a_client_fails_over_to_members_whose_certificate_has_only_a_name() {
+    let directory = tempfile::tempdir().unwrap();
+    let private = |name: &str, text: &str| {
+        let path = directory.path().join(name);
+        std::fs::write(&path, text).unwrap();
+        std::fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).unwrap();
+        path
+    };
+    let pem = |label: &str, der: &[u8]| {
+        format!(
+            "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
+            data_encoding::BASE64.encode(der)
+        )
+    };
+    let secret = ClusterSecret::random();
+    let own = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
+    let ca = private("cert", &pem("CERTIFICATE", own.cert.der()));
+    let tls_key = Some(private("key", &pem("PRIVATE KEY", &own.signing_key.serialize_der())));
+    let common =
+        ringdove::server::NodeConfig { tls_cert: Some(ca.clone()), tls_key, ..node_config("") };
+    let secret_file = Some(private("secret", &secret.to_text()));
+    let mut cluster = Cluster::start_as(&[1, 1, 1], directory, secret_file, common);
+    let mut all = Driver::all(None);
+    for client in &mut all {
+        let token =
+            Token::new(&secret, &Grant::new(Role::Write, client.name.parse().unwrap(), None));
+        let options = json!({"token": format!("# a comment\n{}\n", *token.to_text()), "ca": ca});
+        let by_address =
+            json!({"op": "connect", "endpoints": [cluster.addrs[0]], "options": options});
+        assert!(
+            client.fails("Refused", by_address)["message"].as_str().unwrap().contains("`hosts`")
+        );
+        let name = format!("localhost:{}", cluster.addrs[0].port());
+        client.ok(json!({"op": "connect", "endpoints": [name], "options": options}));
+        client.put("k", "a");
+    }
+    cluster.kill(0);
+    all.iter_mut().for_each(|client| assert_eq!(client.get("k"), json!(["a"])));
+}
+
+#[test]
+#[ignore = "needs Python and Node.js"]
+fn a_mirror_has_not_caught_up_while_the_only_copy_of_some_keys_is_missing() {
+    let mut cluster = Cluster::start_with(&[1, 1], |config| config.copies = 1);
+    let mut all = Driver::connected(cluster.addrs[0], &json!({"discover": false}));
+    let cursors = all.each_mut().map(|client| {
+        client.ok(json!({"op": "mirror"}));
+        client.mirror_until(&json!({}))["cursor"].take()
+    });
+    cluster.kill(1);
+    cluster.wait_for_up(0, 1);
+    for (client, cursor) in all.iter_mut().zip(cursors) {
+        client.ok(json!({"op": "mirror", "cursor": cursor}));
+        assert_eq!(client.ok(json!({"op": "next"}))["caught_up"], false);
+    }
 }

@@ -1,12 +1,12 @@
-//! The packages of the clients, and the programs in their documentation.
+//! The packages of the clients, their own tests, and the programs in their documentation.
 
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
-use super::drivers::{install, node_project};
+use super::drivers::{install, node_project, source};
 use crate::Cluster;
-use crate::tools::{free_addr, installed, output_of};
+use crate::tools::{environment, free_addr, installed, output_of};
 
 /// Runs a program of the documentation with another address than the default one.
 fn run_at(addr: SocketAddr, mut interpreter: Command, program: &Path) -> String {
@@ -56,4 +56,40 @@ fn notes_that_were_written_offline_reach_the_other_device() {
     assert_eq!(notes(online, "phone", &[]), "shopping: tea, milk\n");
     assert_eq!(notes(online, "laptop", &[]), "shopping: tea, milk\n");
     assert_eq!(notes(free_addr(), "laptop", &[]), "offline\nshopping: tea, milk\n");
+}
+
+/// Runs tests that start their nodes with the client's own module for testing.
+fn run_tests(mut runner: Command) {
+    output_of(runner.env("RINGDOVE", env!("CARGO_BIN_EXE_ringdove")).envs(environment()));
+}
+
+/// Runs pytest with the installed package, whose fixtures it must find by itself.
+fn pytest(tests: &str) {
+    let directory = tempfile::tempdir().unwrap();
+    install("wheel", directory.path());
+    let mut python = crate::programs::python();
+    python
+        .env("PYTHONPATH", std::env::join_paths([directory.path(), &source("examples")]).unwrap());
+    python.args(["-m", "pytest", "-p", "no:cacheprovider"]).arg(source(tests));
+    run_tests(python);
+}
+
+#[test]
+#[ignore = "needs Python"]
+fn the_python_client_passes_its_own_tests() {
+    pytest("tools/clients/python/tests");
+}
+
+#[test]
+#[ignore = "needs Python"]
+fn the_example_shop_keeps_its_promises_through_a_split_and_a_kill() {
+    pytest("tests/server/clients/test_shop.py");
+}
+
+#[test]
+#[ignore = "needs Node.js"]
+fn the_typescript_client_passes_its_own_tests() {
+    let mut node = Command::new("node");
+    node.arg("--test").arg(node_project().join("client.test.mjs"));
+    run_tests(node);
 }

@@ -1,199 +1,266 @@
-"""Chooses a node for each request, and retries at others.
+"""Sends a call to a node, and repeats it at others.
 
-Nothing here does I/O. An operation is a generator that yields what it waits for, so the blocking and the
-asyncio client share all logic.
+An operation is a generator that yields what it waits for, so the blocking and the asyncio client share all logic.
+Only the questions for the members do their own I/O, each in a short thread, so that no call waits for them.
 
 Invariant: once an attempt at a write may have arrived, no failure is reported as anything but unknown.
 """
 
-import json
+import os
 import random
+import re
 import ssl
+import threading
 import time
-from collections.abc import Callable, Generator, Iterable, Mapping
+from collections.abc import Callable, Generator, Iterable
 from dataclasses import dataclass, field
 from typing import Any
-from urllib.parse import quote, urlencode, urlsplit
-
-import httpx2
+from urllib.parse import quote
 
 from ._errors import Error, Refused, Unavailable, UnknownOutcome
-from ._values import ConnectOptions
+from ._nodes import Node, Nodes, address_of
+from ._values import ConnectOptions, duration, given
+from ._wire import CLUSTER, Address, Answer, Connections, NoResponse, Request, Response
 
-# Yields a request or the seconds of a pause, and is sent the response or the failure of the request.
-type Steps[T] = Generator[httpx2.Request | float, httpx2.Response | httpx2.RequestError | None, T]
-
-CLUSTER = "ringdove-cluster"
-DEFAULT_PORT = 7400
+# Further attempts wait before they get their node and their timeout. Long polls do not count.
+REQUESTS_IN_FLIGHT = 64
 # A node must give up before its client does, so that its answer still arrives.
 GRACE_SECONDS = 1.0
-# A client that is in use asks for the members this often.
-DISCOVERY_SECONDS = 2.0
-NOT_SENT = (httpx2.ConnectError, httpx2.ConnectTimeout, httpx2.PoolTimeout)
+MEMBERS = "/v1/members"
+# The codes of failures that say nothing about a key, but that the node cannot serve this client.
+NODE_FAILURES = ("unreachable", "untrusted", "wrong_cluster", "no_cluster")
+# OpenSSL's codes for a certificate that lacks the name or the IP address.
+NAME_MISMATCHES = (62, 64)
 
 
-@dataclass
+@dataclass(slots=True)
 class Call:
     """A request that any node can serve."""
 
     method: str
     path: str
-    query: dict[str, str | bytes] = field(default_factory=dict)
+    query: str = ""  # Each parameter has an & before it.
     headers: dict[str, str] = field(default_factory=dict)
     body: bytes | None = None
     wait: float = 0
-    # Says why a response without an error is not good enough, so that another node is asked.
-    objection: Callable[[httpx2.Response], str | None] = lambda _: None
+    writes: bool = False
+    # Whether a write may be repeated after an attempt that may have arrived.
+    is_repeatable: bool = True
+    # The codes of errors that are answers for the caller.
+    expects: tuple[str, ...] = ()
+    # Says why an answer is not good enough, so that another node is asked.
+    objection: Callable[[Response], str | None] | None = None
     # When the first attempt was sent that may have written.
     in_doubt_since: float | None = None
+    # The nodes that have had their attempt in this round.
+    tried: set[Node] = field(default_factory=set)
 
 
-def duration(seconds: float) -> str:
-    """A time as nodes read it."""
-    return f"{max(1, round(seconds * 1000)) if seconds > 0 else 0}ms"
+@dataclass(slots=True)
+class Attempt:
+    """A step that waits for a place among the requests in flight. Only then does it `start`."""
+
+    cluster: Cluster
+    call: Call
+    node: Node = field(init=False)
+    sent_at: float = field(init=False)
+
+    def start(self) -> Request:
+        self.node, self.sent_at = self.cluster.nodes.choose(self.call.tried), time.monotonic()
+        return self.cluster.request(self.node.address, self.call)
+
+
+@dataclass(slots=True)
+class Turn:
+    """A step that waits for the client's earlier operations on a key. The turn lasts until the operation ends."""
+
+    key: tuple[str, str]
+
+
+@dataclass(slots=True)
+class Queue[Lock]:
+    """The operations that have or await the turn of a key. This is the result of a `Turn`."""
+
+    lock: Lock
+    length: int = 0
+    failure: Error | None = None  # Why the last of them could not reach the key.
+
+
+# Yields an attempt, a turn or the seconds of a pause, and is sent the answer, the queue or None.
+type Steps[T] = Generator[Attempt | Turn | float, Any, T]
+
+
+def pauses() -> Generator[float]:
+    """An exponential backoff with jitter."""
+    pause = 0.02
+    while True:
+        yield random.uniform(pause / 2, pause)
+        pause = min(2 * pause, 1.0)
+
+
+def _token(text: str) -> str:
+    """The token in a text, which may be that of its file. No error shows it."""
+    lines = [line.strip() for line in text.removeprefix("\ufeff").splitlines()]
+    token = "".join(line for line in lines if not line.startswith("#"))
+    if not re.fullmatch("[!-~]+", token):
+        raise ValueError("`token` is not an access token; give the output of `ringdove token new`")
+    return token
 
 
 class Cluster:
-    """The nodes that a client knows. The first is the one in use."""
+    """The nodes of a client, and the terms on which it uses them."""
 
     def __init__(self, endpoints: str | Iterable[str], options: ConnectOptions) -> None:
-        if unknown := options.keys() - ConnectOptions.__optional_keys__:
-            raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
-        scheme = "https" if "token" in options or "ca" in options else "http"
-        given = endpoints.split(",") if isinstance(endpoints, str) else endpoints
-        self._given = [_origin(endpoint.strip(), scheme) for endpoint in given]
-        if not self._given:
+        chosen = given(options, ConnectOptions.__optional_keys__)
+        token, ca = chosen.get("token"), chosen.get("ca")
+        names = endpoints.split(",") if isinstance(endpoints, str) else endpoints
+        addresses = [address_of(name.strip(), "https" if token or ca else "http") for name in names]
+        if not addresses:
             raise ValueError("give at least one endpoint, such as 127.0.0.1:7400")
-        self.retry_for = options.get("retry_for", 30.0)
-        self.writer = quote(options.get("name", "python"))
-        self._options = options
-        self._timeout = options.get("timeout", 3.0)
-        self._nodes = self._given
-        self._next_discovery = 0.0
-        self._headers = {"accept": "application/json"}
-        if "token" in options:
-            self._headers["authorization"] = f"Bearer {options['token'].strip()}"
+        if token and not all(it.tls_name for it in addresses):
+            raise ValueError("a token is never sent to an http:// endpoint; write HOST:PORT or https://HOST:PORT")
+        self.tls = None
+        if any(it.tls_name for it in addresses):
+            self.tls = ca if isinstance(ca, ssl.SSLContext) else ssl.create_default_context(cafile=ca or None)
+        self.nodes = Nodes(addresses, chosen.get("discover", True))
+        self.retry_for: float = chosen.get("retry_for", 30.0)
+        self.writer = quote(chosen.get("name", "python"))
+        self.process = os.getpid()
+        self._patience: float = chosen.get("timeout", 3.0) + GRACE_SECONDS
+        self._timeout = f"?timeout={duration(chosen.get('timeout', 3.0))}"
+        self._id: bytes | None = None
+        self._headers = f"authorization: Bearer {_token(token)}\r\n" if token else ""
 
-    def http_options(self) -> dict[str, Any]:
-        """The arguments for the HTTP library's client."""
-        ca = self._options.get("ca")
-        verify = ca if isinstance(ca, ssl.SSLContext) else ca is None or ssl.create_default_context(cafile=ca)
-        # Watches must not use up the pool, and a proxy for the internet does not reach the nodes.
-        return {"verify": verify, "trust_env": False, "limits": httpx2.Limits(max_keepalive_connections=64)}
+    def has_forked(self) -> bool:
+        """True once in each child process, which must then open its own connections."""
+        if self.process == os.getpid():
+            return False
+        self.process = os.getpid()
+        self.nodes.after_fork()
+        return True
 
     def connect(self) -> Steps[None]:
         """Waits for a node, and learns its cluster and the other members."""
-        yield from self.send(Call("GET", "/v1/members"), self.retry_for)
+        response = yield from self.send(Call("GET", MEMBERS), self.retry_for)
+        self._id = response.headers[CLUSTER]
+        self._headers += f"ringdove-cluster: {self._id.decode()}\r\n"
+        self.nodes.learn(self.nodes.choose(set()), response.json())
 
-    def move_on(self, node: str | None = None) -> None:
-        """Stops using a node, unless a concurrent request has already done that."""
-        first, *others = self._nodes
-        if node in (None, first):
-            self._nodes = [*others, first]
-
-    def send(self, call: Call, retry_for: float) -> Steps[httpx2.Response]:
-        """Repeats a call until a node serves it. A 404 of a key is a response like any other."""
-        deadline = time.monotonic() + retry_for
-        is_write = call.method in ("PUT", "DELETE")
-        failures: dict[str, Error] = {}
-        pause = 0.02
+    def send(self, call: Call, retry_for: float) -> Steps[Response]:
+        """Repeats a call until a node serves it."""
+        failures: dict[Node, Error] = {}
+        deadline = backoff = None
         while True:
-            node, sent_at = self._nodes[0], time.monotonic()
-            answer = yield self._request(node, call, self._timeout)
-            failure = self._judge(answer, call)
+            if self._id is not None and time.monotonic() >= self.nodes.discovery_due:
+                self._discover()
+            attempt = Attempt(self, call)
+            answer = yield attempt
+            node, failure = attempt.node, self._judge(answer, call)
             if failure is None:
-                assert isinstance(answer, httpx2.Response)
-                self._headers.setdefault(CLUSTER, answer.headers[CLUSTER])
-                yield from self._discover(node)
-                return answer
-            if is_write and isinstance(failure, UnknownOutcome) and call.in_doubt_since is None:
-                call.in_doubt_since = sent_at
+                if not node.is_reachable:
+                    self.nodes.set_reachable(node, True)
+                response: Response = answer
+                return response
+            if call.writes and isinstance(failure, UnknownOutcome) and call.in_doubt_since is None:
+                call.in_doubt_since = attempt.sent_at
             may_be_written = call.in_doubt_since is not None
             if isinstance(failure, Refused):
                 if not may_be_written:
                     raise failure
                 raise UnknownOutcome(f"the write may have happened, and its retry was refused: {failure}", failure.code)
-            is_repeated = node in failures
             failures[node] = failure
-            self.move_on(node)
-            if time.monotonic() >= deadline:
-                reasons = "; ".join(f"{node}: {failure}" for node, failure in failures.items())
+            if failure.code in NODE_FAILURES:
+                self.nodes.set_reachable(node, False)
+            self.nodes.hasten()
+            has_tried_all = self.nodes.best(call.tried) is None
+            deadline, backoff = deadline or attempt.sent_at + retry_for, backoff or pauses()
+            # Later on, such a node belongs to another cluster, and may be replaced again.
+            if self._id is None and has_tried_all and all(it.code == "untrusted" for it in failures.values()):
+                raise Refused(f"{node.address}: {failure}", failure.code)
+            if time.monotonic() >= deadline or may_be_written and not call.is_repeatable:
+                reasons = "; ".join(f"{node.address}: {failure}" for node, failure in failures.items())
                 # What a node has said tells more than that another is down.
                 code = next((it.code for it in failures.values() if it.code != "unreachable"), "unreachable")
                 if may_be_written:
                     raise UnknownOutcome(f"the write may or may not have happened ({reasons})", code)
                 raise Unavailable(f"no node has served the request ({reasons})", code)
-            if is_repeated:
-                yield max(0.0, min(random.uniform(pause / 2, pause), deadline - time.monotonic()))
-                pause = min(2 * pause, 1.0)
+            if has_tried_all:
+                yield max(0.0, min(next(backoff), deadline - time.monotonic()))
 
-    def _request(self, node: str, call: Call, timeout: float) -> httpx2.Request:
-        query = dict(call.query)
-        if call.path != "/v1/members":
-            query["timeout"] = duration(timeout)
+    def request(self, address: Address, call: Call) -> Request:
+        query = "" if call.path == MEMBERS else self._timeout + call.query
         if call.wait:
-            query["wait"] = duration(call.wait)
-        patience = timeout + GRACE_SECONDS
-        timeouts = httpx2.Timeout(patience, read=patience + call.wait).as_dict()
-        url = f"{node}{call.path}?{urlencode(query)}"
-        headers = self._headers | call.headers
-        if call.in_doubt_since is not None:
-            headers["idempotency-age-ms"] = str(round(1000 * (time.monotonic() - call.in_doubt_since)))
-        return httpx2.Request(call.method, url, headers=headers, content=call.body, extensions={"timeout": timeouts})
+            query += f"&wait={duration(call.wait)}"
+        head = f"{call.method} {call.path}{query} HTTP/1.1\r\nhost: {address}\r\n{self._headers}"
+        for name, value in call.headers.items():
+            head += f"{name}: {value}\r\n"
+        if "idempotency-key" in call.headers:
+            # The age 0 marks a first attempt, for which the node need not search for earlier ones.
+            age = 0 if call.in_doubt_since is None else max(1, round(1000 * (time.monotonic() - call.in_doubt_since)))
+            head += f"idempotency-age-ms: {age}\r\n"
+        if call.method == "GET":
+            return Request(address, f"{head}\r\n".encode(), self._patience, call.wait)
+        body = call.body or b""
+        return Request(address, f"{head}content-length: {len(body)}\r\n\r\n".encode() + body, self._patience, call.wait)
 
-    def _judge(self, answer: httpx2.Response | httpx2.RequestError | None, call: Call) -> Error | None:
+    def _judge(self, answer: Answer, call: Call) -> Error | None:
         """The failure of one attempt, if it has failed. `UnknownOutcome` means that it may have arrived."""
-        if not isinstance(answer, httpx2.Response):
-            # Later on, such a node belongs to another cluster, and the next one is tried.
-            if "CERTIFICATE_VERIFY_FAILED" in str(answer) and CLUSTER not in self._headers:
-                return Refused(f"{answer}; give `ca` the output of `ringdove secret certificate`", "untrusted")
-            kind = Unavailable if isinstance(answer, NOT_SENT) else UnknownOutcome
-            return kind(str(answer) or type(answer).__name__, "unreachable")
-        status = answer.status_code
-        if CLUSTER not in answer.headers:
+        if isinstance(answer, NoResponse):
+            return _without_response(answer)
+        status, cluster = answer.status, answer.headers.get(CLUSTER)
+        if cluster is None:
             # A proxy may have passed the request on, and an earlier release may have served it.
             kind = Unavailable if 400 <= status < 500 else UnknownOutcome
             return kind(f"status {status}, but not from a node of Ringdove 0.1.4 or later", "unreachable")
-        if status >= 400 and answer.headers["content-type"].startswith("text/"):
+        if status >= 400 and not answer.headers.get(b"content-type", b"").startswith(b"application/json"):
             # The node has refused the whole connection.
-            is_final = status == 403 and CLUSTER not in self._headers
-            return (Refused if is_final else Unavailable)(answer.text.strip(), "forbidden" if status == 403 else "overloaded")
-        error: Mapping[str, Any] = answer.json()["error"] if status >= 400 else {}
-        if status < 400 or error["code"] == "not_found" and call.method == "GET":
-            objection = "it is in no cluster yet" if answer.headers[CLUSTER] == "none" else call.objection(answer)
+            is_final = status == 403 and self._id is None
+            text = answer.body.decode(errors="replace").strip()
+            return (Refused if is_final else Unavailable)(text, "forbidden" if status == 403 else "overloaded")
+        error = answer.json()["error"] if status >= 400 else None
+        if error is None or error["code"] in call.expects:
+            if cluster == b"none":
+                return Unavailable("it is in no cluster yet", "no_cluster")
+            objection = call.objection and call.objection(answer)
             return Unavailable(objection, "level_not_met") if objection else None
         message = f"{error['message']}; {error['hint']}"
-        if answer.headers[CLUSTER] != self._headers.get(CLUSTER, answer.headers[CLUSTER]):
+        if cluster != (self._id or cluster):
             return Unavailable(message, "wrong_cluster")
         if error["partly_written"]:
             return UnknownOutcome(message, error["code"])
         # Another node may have room on its disk, or an intact copy.
         return (Unavailable if error["retryable"] or status >= 500 else Refused)(message, error["code"])
 
-    def _discover(self, node: str) -> Steps[None]:
-        """Asks a node that has just answered for the members, if that is due."""
-        if not self._options.get("discover", True) or time.monotonic() < self._next_discovery:
-            return
-        self._next_discovery = time.monotonic() + DISCOVERY_SECONDS
-        call = Call("GET", "/v1/members")
-        answer = yield self._request(node, call, self._timeout)
-        # The request before has succeeded, so a failure here must not fail it.
-        if not isinstance(answer, httpx2.Response) or self._judge(answer, call):
-            self._next_discovery = 0.0
-            return
-        members = json.loads(answer.content)
-        zones = {member["zone"] for member in members if member["me"]}
-        # Shuffled, so that the clients of a failed node do not all move to the same other one.
-        random.shuffle(members)
-        members.sort(key=lambda member: (not member["state"].startswith("U"), member["zone"] not in zones))
-        found = [f"{urlsplit(node).scheme}://{member['addr']}" for member in members]
-        self._nodes = list(dict.fromkeys([self._nodes[0], *self._given, *found]))
+    def _discover(self) -> None:
+        for node in self.nodes.to_ask(time.monotonic()):
+            try:
+                threading.Thread(target=self._ask_for_members, args=(node,), name="ringdove", daemon=True).start()
+            except RuntimeError:
+                # The interpreter is shutting down, and a last call needs no discovery.
+                node.is_asked = False
+
+    def _ask_for_members(self, node: Node) -> None:
+        call, connections = Call("GET", MEMBERS), Connections(self.tls)
+        try:
+            for address in self.nodes.addresses(node):
+                answer = connections.exchange(self.request(address, call))
+                if (failure := self._judge(answer, call)) is None:
+                    assert isinstance(answer, Response)
+                    node.address = address
+                    return self.nodes.learn(node, answer.json())
+                if failure.code != "untrusted":
+                    break
+            if failure and failure.code in NODE_FAILURES:
+                self.nodes.set_reachable(node, False)
+        finally:
+            node.is_asked = False
+            connections.close()
 
 
-def _origin(endpoint: str, scheme: str) -> str:
-    """The beginning of the URLs of an endpoint."""
-    url = urlsplit(endpoint if "://" in endpoint else f"{scheme}://{endpoint}")
-    if url.scheme not in ("http", "https") or not url.hostname or url.path.strip("/") or url.query or url.username:
-        raise ValueError(f"{endpoint!r} is not an endpoint; write HOST:PORT or https://HOST:PORT")
-    port = "" if url.port or "://" in endpoint else f":{DEFAULT_PORT}"
-    return f"{url.scheme}://{url.netloc}{port}"
+def _without_response(answer: NoResponse) -> Error:
+    cause = answer.cause
+    if not isinstance(cause, ssl.SSLCertVerificationError):
+        return (UnknownOutcome if answer.was_sent else Unavailable)(str(cause) or "timed out", "unreachable")
+    if cause.verify_code in NAME_MISMATCHES:
+        return Unavailable(f"{cause.verify_message} Add that name to the node's setting `hosts`", "untrusted")
+    return Unavailable(f"{cause.verify_message}; give `ca` the output of `ringdove secret certificate`", "untrusted")

@@ -31,10 +31,12 @@ def _detached(*_: object) -> Any:
 class UnknownOutcome(Error):
     """A write may or may not have happened, and may still happen."""
 
-    _repeat: Callable[[], Any] = _detached
+    _repeat: Callable[[], Any] | None = None
 
     def retry(self) -> Any:
         """Sends the same write again, under the same operation ID. With asyncio, await the result."""
+        if self._repeat is None:
+            raise UnknownOutcome(f"a retry could take effect twice, so read the key instead: {self}", self.code)
         return self._repeat()
 
 
