@@ -107,6 +107,11 @@ impl Query {
         self.consistency("r", false)
     }
 
+    /// Whether a parameter is there, and has not been taken.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.texts.contains_key(name)
+    }
+
     /// Takes the level and the options of a write.
     pub(crate) fn writing(&mut self) -> Result<Consistency, Problem> {
         let strict = self.switch("strict")?;

@@ -18,7 +18,7 @@ test('the story splits, writes on both sides, heals and resolves, by keyboard', 
   await page.getByRole('button', { name: 'Split the network' }).focus();
   await next('Change the cart on both sides');
   await page.getByText('view from a, which gets no answer from d, e').waitFor();
-  await page.locator('.notice.warn').getByText(/^Partly available: \d+ of \d+ partitions have a quorum.* in the available buckets carts and json:carts\./).waitFor();
+  await page.locator('.notice.warn').getByText(/^Partly available: \d+ of \d+ partitions have a quorum.* in the available buckets carts, json:carts\./).waitFor();
   await page.getByText(/^d \(.*\) is unreachable/).waitFor();
   assert.doesNotMatch(await page.locator('main').innerText(), /Unavailable|is down\./);
   await checkUsable(page);
@@ -65,7 +65,7 @@ test('on a phone, the story goes on whichever buttons are used, and starts again
     const [left, right] = await Promise.all((await page.locator(selector).all()).map((it) => it.boundingBox()));
     assert.ok(left.y === right.y && left.x >= 0 && right.x + right.width <= width - 16, selector);
   }
-  assert.match((await page.locator('.graph .live .head').allTextContents()).join(), /milk.*bread/);
+  assert.match((await page.locator('.graph .live .head').allTextContents()).join(), /Monday.*Friday/);
   await page.setViewportSize({ width: 740, height: width });
   await page.locator('.graph .live rect[width="270"]').first().waitFor();
   await page.setViewportSize({ width, height: 740 });

@@ -91,6 +91,7 @@ pages! {
     consistency_runs: "src/docs/consistency.md",
     conflicts_runs: "src/docs/conflicts.md",
     cart_runs: "src/docs/cart.md",
+    #[ignore = "needs curl"]
     documents_runs: "src/docs/documents.md",
     console_runs: "src/docs/console.md",
     #[ignore = "needs redis-cli"]

@@ -36,6 +36,7 @@ use merge::Merge;
 pub(crate) use context::seal;
 pub use parse::InvalidDocument;
 pub use patch::patch;
+pub(crate) use requests::explained_key;
 pub use requests::{Documents, Moment, Next, is_about_document};
 
 /// The most bytes of a document that a client writes.

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use foldhash::HashMap;
-use ringdove_protocol::key::{Key, is_document_bucket};
+use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::{PROTOCOL_MIN, Ring};
 use ringdove_protocol::wire::{
     Action, Answer, Basis, Commands, Consistency, Explanation, FailureCode, FailureReason,
@@ -91,8 +91,26 @@ pub struct Documents<Origin> {
 #[inline]
 pub fn is_about_document(request: &Request) -> bool {
     match request {
-        Request::Question(Question::Explain { bucket, .. }) => is_document_bucket(bucket),
-        _ => request.keyed().is_some_and(|it| it.key.is_document()),
+        Request::Question(question) => explained_key(question).is_some_and(|it| it.is_document()),
+        Request::Put(_) | Request::Get(_) | Request::Operation(_) | Request::Cluster(_) => {
+            request.keyed().is_some_and(|it| it.key.is_document())
+        }
+    }
+}
+
+/// The key that a question is about, if any.
+pub(crate) fn explained_key(question: &Question) -> Option<Key> {
+    match question {
+        Question::Explain { bucket, key } => Key::new(bucket, key).ok(),
+        Question::Siblings { .. }
+        | Question::Keys { .. }
+        | Question::Status
+        | Question::Members
+        | Question::Ring
+        | Question::Plan { .. }
+        | Question::Change { .. }
+        | Question::Force { .. }
+        | Question::Doctor => None,
     }
 }
 
@@ -159,12 +177,12 @@ impl<Origin: Copy + Eq + Hash> Documents<Origin> {
                 }
                 Awaited::Other
             }
-            Request::Question(question @ Question::Explain { .. }) => {
-                let Question::Explain { bucket, key } = &*question else { return Ok(()) };
+            Request::Question(question) => {
+                let Some(key) = explained_key(question) else { return Ok(()) };
                 // Conflicts are most wanted while replicas are missing.
                 let chosen = Consistency { available: true, ..Consistency::default() };
                 let get = Get {
-                    key: Key::new(bucket, key)?,
+                    key,
                     floor: Bytes::new(),
                     level: chosen.sent_level(),
                     timeout_ms: CONFLICTS_TIMEOUT_MS,
@@ -174,7 +192,7 @@ impl<Origin: Copy + Eq + Hash> Documents<Origin> {
                 *request = Request::from(get).with_options(chosen.options());
                 awaited
             }
-            Request::Question(_) | Request::Cluster(_) => Awaited::Other,
+            Request::Cluster(_) => Awaited::Other,
         };
         self.awaited.insert(origin, awaited);
         Ok(())

@@ -6,7 +6,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ringdove_io::rt;
+use futures_lite::FutureExt;
 use ringdove_io::security::TokenError;
 use ringdove_protocol::key::Key;
 use ringdove_protocol::wire::{
@@ -14,6 +14,7 @@ use ringdove_protocol::wire::{
     MetricLabel, Options, PlacementInfo, Question, Request, RequestOutcome, Response, SideEffect,
 };
 
+use super::alarm::Alarm;
 use super::client_memory::ClientMemory;
 use super::connection::Connection;
 use super::timeouts::Timeouts;
@@ -132,9 +133,16 @@ impl Deadline {
 
     /// Waits for a reply until the deadline. The error says whether the request may still take
     /// effect.
-    pub(super) async fn wait<T>(self, reply: impl Future<Output = T>) -> Result<T, Problem> {
-        let left = self.at.saturating_duration_since(Instant::now());
-        rt::timeout(left, reply).await.map_err(|_| match self.effect {
+    pub(super) async fn wait<T>(
+        self,
+        alarm: &Alarm,
+        reply: impl Future<Output = T>,
+    ) -> Result<T, Problem> {
+        let too_late = async {
+            alarm.until(self.at).await;
+            None
+        };
+        async { Some(reply.await) }.or(too_late).await.ok_or_else(|| match self.effect {
             SideEffect::None => Problem::stalled(),
             SideEffect::Write { operation, repeatable } => writes::stalled(operation, repeatable),
             SideEffect::Ring => {
@@ -206,7 +214,7 @@ impl Asked {
                     Err(stopped) => return Ok(Err(stopped)),
                 }
             }
-            let reply = self.deadline.wait(self.pending.reply()).await?;
+            let reply = self.deadline.wait(&context.connection.alarm, self.pending.reply()).await?;
             self.missing = reply.as_ref().ok().and_then(needed_room);
             if self.missing.is_some() {
                 continue;
@@ -319,6 +327,8 @@ pub(super) async fn top(
 mod tests {
     use std::future::{pending, ready};
 
+    use ringdove_io::rt;
+
     use super::*;
     use crate::http::query::Query;
 
@@ -336,9 +346,14 @@ mod tests {
                 at: Instant::now(),
                 ..Deadline::of(&message, &Timeouts::new(Default::default()))
             };
-            let problem = rt::block_on(passed.wait(pending::<()>())).unwrap_err();
+            let problem =
+                rt::block_on(passed.wait(&Alarm::default(), pending::<()>())).unwrap_err();
             assert_eq!((problem.status.as_u16(), problem.partly_written), (status, may_happen));
-            assert_eq!(rt::block_on(passed.wait(ready(7))), Ok(7), "a reply that has come counts");
+            assert_eq!(
+                rt::block_on(passed.wait(&Alarm::default(), ready(7))),
+                Ok(7),
+                "a reply that has come counts"
+            );
         }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ringdove_io::rt::TcpStream;
 
+use super::alarm::Alarm;
 use super::client_memory::ClientMemory;
 
 /// A client's connection, beside the handle through which hyper serves it.
@@ -11,12 +12,13 @@ pub(super) struct Connection {
     socket: TcpStream,
     is_streaming: AtomicBool,
     pub(super) memory: ClientMemory,
+    pub(super) alarm: Alarm,
 }
 
 impl Connection {
     /// The connection on this socket.
     pub(super) fn new(socket: TcpStream, memory: ClientMemory) -> Self {
-        Connection { socket, is_streaming: AtomicBool::new(false), memory }
+        Connection { socket, is_streaming: AtomicBool::new(false), memory, alarm: Alarm::default() }
     }
 
     /// Waits until the client closes the connection or sends anything more.

@@ -34,7 +34,7 @@ const READS_IN_FLIGHT: usize = 16;
 /// How many keys are asked for at a time while buckets are counted.
 const COUNTED_KEYS_PER_PAGE: u32 = 5_000;
 
-/// Takes the parameter `available` of a list. The policy of the list's bucket may stand for it.
+/// Takes the parameter `available` of a list. Without it, the policy of the list's bucket decides.
 pub(super) fn is_available(
     context: &RequestContext,
     query: &mut Query,
@@ -42,7 +42,11 @@ pub(super) fn is_available(
 ) -> Result<bool, Problem> {
     let policy =
         context.view().zip(bucket).and_then(|(view, it)| view.ring.policies.of(it).copied());
-    Ok(query.switch("available")? || policy.is_some_and(|it| it.available))
+    if query.has("available") {
+        query.switch("available")
+    } else {
+        Ok(policy.is_some_and(|it| it.available))
+    }
 }
 
 /// Answers a request for the keys of a bucket.

@@ -28,6 +28,7 @@
 //! ([`crate::http`]).
 
 mod access;
+mod alarm;
 mod ask;
 mod batch;
 mod body;
@@ -63,7 +64,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use ringdove_io::rt::{self, TcpStream};
 use ringdove_io::security::Stream;
-use smol_hyper::rt::{FuturesIo, SmolTimer};
+use smol_hyper::rt::FuturesIo;
 
 use self::ask::RequestContext;
 use self::client_memory::ClientMemory;
@@ -152,7 +153,7 @@ async fn serve_within(
         async move { Ok::<_, Infallible>(requests::answer(context, request).await) }
     });
     let connection = http1::Builder::new()
-        .timer(SmolTimer::new())
+        .timer(client.alarm.clone())
         .header_read_timeout(timeouts.head)
         // A client may half-close after its last request, and still wait for the responses.
         .half_close(true)

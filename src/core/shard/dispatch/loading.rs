@@ -9,9 +9,10 @@ use ringdove_protocol::key::Key;
 use ringdove_protocol::ring::Token;
 use ringdove_protocol::types::{Subject, Subkey};
 use ringdove_protocol::wire::{
-    Action, FailureReason, Frame, List, Payload, PeerMessage, Question, Request, SideEffect,
+    Action, FailureReason, Frame, List, Payload, PeerMessage, Request, SideEffect,
 };
 
+use crate::document::explained_key;
 use crate::shard::Shard;
 use crate::shard::anti_entropy::position;
 use crate::shard::core::Core;
@@ -59,22 +60,6 @@ fn rows_of(message: &PeerMessage) -> Rows<'_> {
         | PeerMessage::Count(_)
         | PeerMessage::Counted(_)
         | PeerMessage::Listed(_) => Rows::Key,
-    }
-}
-
-/// The key that a question is about, if any.
-fn explained_key(question: &Question) -> Option<Key> {
-    match question {
-        Question::Explain { bucket, key } => Key::new(bucket, key).ok(),
-        Question::Siblings { .. }
-        | Question::Keys { .. }
-        | Question::Status
-        | Question::Doctor
-        | Question::Members
-        | Question::Ring
-        | Question::Plan { .. }
-        | Question::Change { .. }
-        | Question::Force { .. } => None,
     }
 }
 

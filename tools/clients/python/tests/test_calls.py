@@ -163,6 +163,9 @@ def test_none_is_no_option_and_mistakes_are_named(node, db, bucket):
     for mistake, words in [
         (lambda: node.connect(timeout_ms=1), "timeout_ms"),
         (lambda: bucket.get("k", levl=None), "levl"),
+        (lambda: bucket.get("k", available="false"), "True or False"),
+        (lambda: bucket.put("k", 1, ttl="5"), "seconds"),
+        (lambda: bucket.put_many(["ab"]), "pairs"),
         (lambda: bucket.get(uuid.uuid4()), "not UUID"),
         (lambda: db.bucket("b", merge=merge), "async"),
         (lambda: bucket.update("k", merge), "coroutine"),
@@ -177,3 +180,11 @@ def test_a_token_is_neither_sent_in_clear_text_nor_shown(node):
         with pytest.raises(ValueError) as raised:
             ringdove.connect(address, token=token)
         assert "hidden" not in str(raised.value)
+
+
+def test_a_huge_key_and_a_closed_client_are_refused(db, bucket):
+    with pytest.raises(ringdove.Refused, match="too long"):
+        bucket.get("k" * 70_000)
+    db.close()
+    with pytest.raises(ringdove.Refused, match="closed"):
+        bucket.get("k")

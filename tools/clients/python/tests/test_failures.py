@@ -12,7 +12,13 @@ def test_a_client_leaves_a_side_without_a_majority_and_a_killed_node(ringdove_cl
     cluster = ringdove_cluster
     free = ringdove.connect(cluster.addresses["a"], timeout=30, retry_for=120).bucket("b")
     alone = cluster.connect("a", retry_for=0).bucket("b")
+    cluster.run("bucket set cache --available")
+    cache = cluster.connect("a", retry_for=0).bucket("cache")
     cluster.split("a")
+    for listing in [cache.keys, cache.items]:
+        assert not list(listing())
+        with pytest.raises(ringdove.Unavailable):
+            list(listing(available=False))
     with pytest.raises(ringdove.Unavailable):
         alone.put_many({"k": 0})
     free.put_many({"k": 1, "l": 2})

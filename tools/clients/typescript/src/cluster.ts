@@ -8,7 +8,7 @@ import { addressOf, Nodes, type Member, type Node } from './nodes.js';
 import { CONNECT_OPTIONS, given, type ConnectOptions, type Options } from './options.js';
 import { transportFor, type Address, type Answer, type NoAnswer, type Transport } from './transport.js';
 import { Turns } from './turns.js';
-import { pauseMs, Places, sleep } from './waiting.js';
+import { DELAY_MAX_MS, pauseMs, Places, sleep } from './waiting.js';
 
 const CLUSTER = 'ringdove-cluster';
 const MEMBERS = '/v1/members';
@@ -87,7 +87,7 @@ export class Cluster {
     this.retryForMs = options.retryForMs ?? 30_000;
     this.#nodes = new Nodes(addresses, options.discover ?? true);
     this.#transport = transportFor(options);
-    this.#timeoutMs = options.timeoutMs ?? 3000;
+    this.#timeoutMs = Math.min(options.timeoutMs ?? 3000, DELAY_MAX_MS / 2);
     this.#headers = options.token ? ['authorization', `Bearer ${tokenIn(options.token)}`] : [];
   }
 
@@ -172,6 +172,7 @@ export class Cluster {
   #judge(answer: Answer | NoAnswer, call: Call): Failure | undefined {
     if ('cause' in answer) return withoutAnswer(answer);
     const [{ status }, cluster] = [answer, answer.headers[CLUSTER]];
+    if (status === 414 || status === 431) return { kind: 'refused', message: 'the key or the name is too long', code: 'invalid' };
     if (cluster === undefined) {
       // A proxy may have passed the request on, and an earlier release may have served it.
       const kind = status >= 400 && status < 500 ? 'unavailable' : 'unknown';

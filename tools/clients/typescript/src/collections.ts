@@ -28,7 +28,9 @@ const scoreIn = ({ score }: Found) => (typeof score === 'number' ? score : Numbe
 
 /** The pairs of a `Map`, of a list of pairs, or of an object. */
 export function pairsOf<V>(values: Iterable<readonly [Key, V]> | Record<string, V>): Iterable<readonly [Key, V]> {
-  return Symbol.iterator in values ? (values as Iterable<readonly [Key, V]>) : Object.entries(values);
+  const pairs = Symbol.iterator in values ? [...(values as Iterable<readonly [Key, V]>)] : Object.entries(values);
+  if (!pairs.every(Array.isArray)) throw new TypeError('give a Map, an object, or pairs of key and value');
+  return pairs;
 }
 
 abstract class Typed<T> {

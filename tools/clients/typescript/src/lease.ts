@@ -11,14 +11,14 @@ import { pauseMs, sleep } from './waiting.js';
 /** The parts of the TTL after which a lease is renewed, and for which it counts as held. Clocks differ in their rates. */
 const RENEW_AFTER = 0.3;
 const VALID_FOR = 0.9;
-/** A timer with a longer delay fires at once. */
-const DELAY_MAX_MS = 2 ** 31 - 1;
 
 const isPassing = (error: unknown) => error instanceof UnavailableError || error instanceof UnknownOutcomeError;
 
 /** A lease, from `Bucket.lease`. */
 export class Lease<T = unknown> {
   readonly #bucket: Operations<T>;
+  /** A renewal or a release has no purpose once the TTL has passed. */
+  readonly #hasty: Operations<T>;
   readonly #key: string;
   readonly #ttlMs: number;
   #fence: number | undefined;
@@ -27,6 +27,7 @@ export class Lease<T = unknown> {
   constructor(bucket: Operations<T>, key: Key, ttlMs: number) {
     if (!(ttlMs > 0)) throw new TypeError('give the TTL of the lease in milliseconds');
     this.#bucket = bucket;
+    this.#hasty = bucket.using({ retryForMs: Math.min(bucket.retryForMs, ttlMs) });
     this.#key = keyText(key);
     this.#ttlMs = ttlMs;
   }
@@ -56,8 +57,7 @@ export class Lease<T = unknown> {
 
   /** Starts the TTL again. False if the lease is lost. */
   async renew(): Promise<boolean> {
-    const hasty = this.#bucket.using({ retryForMs: Math.min(this.#bucket.retryForMs, this.#ttlMs) });
-    return this.#fence !== undefined && this.#send(hasty, 'PUT', { 'ringdove-fence': String(this.#fence) });
+    return this.#fence !== undefined && this.#send(this.#hasty, 'PUT', { 'ringdove-fence': String(this.#fence) });
   }
 
   /** Gives the lease up, if this object has acquired it. */
@@ -65,7 +65,7 @@ export class Lease<T = unknown> {
     const [fence, path] = [this.#fence, this.#bucket.path('lease', this.#key)];
     [this.#fence, this.#validUntil] = [undefined, -Infinity];
     if (fence === undefined) return;
-    await this.#bucket.send({ method: 'DELETE', path, headers: { 'ringdove-fence': String(fence) }, writes: 'repeatable', expects: ['lease_lost'] });
+    await this.#hasty.send({ method: 'DELETE', path, headers: { 'ringdove-fence': String(fence) }, writes: 'repeatable', expects: ['lease_lost'] });
   }
 
   /** Waits for the lease, renews it while `work` runs, and releases it. If it is lost, the signal aborts and this throws. */
@@ -73,7 +73,7 @@ export class Lease<T = unknown> {
     await this.acquire({ waitMs: Infinity });
     const [ended, lost] = [new AbortController(), new AbortController()];
     const lose = () => lost.abort(new RingdoveError(`the lease ${this.#bucket.name}/${this.#key} was lost before its work ended`, 'lease_lost'));
-    const pause = (ms: number) => sleep(Math.min(ms, DELAY_MAX_MS), ended.signal);
+    const pause = (ms: number) => sleep(ms, ended.signal);
     const keep = async () => {
       do await pause(RENEW_AFTER * this.#ttlMs);
       while (await this.renew().catch(isPassing));

@@ -31,8 +31,13 @@ export async function* paged<T, Item>(
   }
 }
 
+/** A list goes without the bucket's policy whenever a read does. */
+function availability<T>({ options, reads }: Operations<T>): string {
+  return options.available ? '&available=true' : reads.includes('&r=') ? '&available=false' : '';
+}
+
 export function keys<T>(bucket: Operations<T>, { prefix, start, limit }: RangeOptions, onPage?: (page: KeyPage) => void): AsyncGenerator<string, void> {
-  const query = parameters({ sorted: 'true', prefix: prefix ?? '', start: start ?? '', available: String(bucket.options.available ?? false) });
+  const query = parameters({ sorted: 'true', prefix: prefix ?? '', start: start ?? '' }) + availability(bucket);
   return paged(bucket, { path: bucket.path('kv'), query, limit }, (page) => {
     onPage?.(page as KeyPage);
     return (page as KeyPage).keys.map((line) => textIn(line, 'key'));
@@ -41,7 +46,7 @@ export function keys<T>(bucket: Operations<T>, { prefix, start, limit }: RangeOp
 
 /** Collections are left out. */
 export function items<T>(bucket: Operations<T>, { prefix, start, limit }: RangeOptions): AsyncGenerator<[string, T], void> {
-  const query = parameters({ sorted: 'true', values: 'true', prefix: prefix ?? '', start: start ?? '' }) + bucket.reads;
+  const query = parameters({ sorted: 'true', values: 'true', prefix: prefix ?? '', start: start ?? '' }) + availability(bucket) + bucket.reads.replace('&available=true', '');
   return paged(bucket, { path: bucket.path('kv'), query, limit, size: KEYS_PER_BATCH }, async (answer) => {
     const page = answer as KeyPage;
     const names = page.keys.map((line) => textIn(line, 'key'));

@@ -62,5 +62,11 @@ export function given<O extends object>(options: O, known: readonly string[]): O
   if (typeof options !== 'object') throw new TypeError('the options must be an object');
   const unknown = Object.keys(options).filter((name) => !known.includes(name));
   if (unknown.length > 0) throw new TypeError(`unknown options: ${unknown.join(', ')}`);
-  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined && value !== null)) as O;
+  const chosen = Object.entries(options).filter(([, value]) => value !== undefined && value !== null);
+  for (const [name, value] of chosen) {
+    // The text "false", as from an environment variable, would turn a switch on.
+    const type = name.endsWith('Ms') ? 'number' : ['available', 'local', 'strict', 'discover', 'reverse'].includes(name) ? 'boolean' : typeof value;
+    if (typeof value !== type) throw new TypeError(`\`${name}\` is a ${type}, not a ${typeof value}`);
+  }
+  return Object.fromEntries(chosen) as O;
 }

@@ -57,8 +57,20 @@ function firstWaitMs(request: Request): number {
   return request.patienceMs + request.waitMs + (request.body?.length ?? 0) / UPLOAD_BYTES_PER_MS;
 }
 
+function certificateIn(runtime: Runtime, textOrPath: string): string {
+  if (textOrPath.includes('-----BEGIN')) return textOrPath;
+  let code;
+  try {
+    return runtime.getBuiltinModule('node:fs').readFileSync(textOrPath, 'utf8');
+  } catch (error) {
+    // The message repeats the path, which may be a token in the wrong option.
+    ({ code } = error as { code?: string });
+  }
+  throw new TypeError(`\`ca\` is neither a certificate nor a file that can be read (${code})`);
+}
+
 function nodeTransport(runtime: Runtime, caOrPath: string | undefined): Transport {
-  const ca = caOrPath && !caOrPath.includes('-----BEGIN') ? runtime.getBuiltinModule('node:fs').readFileSync(caOrPath, 'utf8') : caOrPath;
+  const ca = caOrPath && certificateIn(runtime, caOrPath);
   const agents: Record<string, object> = {};
   const targets = new WeakMap<Address, { host: string; port: string; isTls: boolean }>();
   return (request) =>

@@ -1,5 +1,8 @@
 // Pauses, and queues for a limited number of places. A signal ends each wait.
 
+/** A timer with a longer delay fires at once. */
+export const DELAY_MAX_MS = 2 ** 31 - 1;
+
 /** Resolves when `start` calls its argument. If the signal comes first, it calls the result of `start`, and rejects. */
 function abortable(signal: AbortSignal | undefined, start: (done: () => void) => () => void): Promise<void> {
   return new Promise((resolve, reject) => {
@@ -18,7 +21,7 @@ function abortable(signal: AbortSignal | undefined, start: (done: () => void) =>
 
 export function sleep(ms: number, signal: AbortSignal | undefined): Promise<void> {
   return abortable(signal, (done) => {
-    const timer = setTimeout(done, Math.max(0, ms));
+    const timer = setTimeout(done, Math.min(Math.max(0, ms), DELAY_MAX_MS));
     return () => clearTimeout(timer);
   });
 }

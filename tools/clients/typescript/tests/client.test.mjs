@@ -170,9 +170,13 @@ test('fetch serves as well', async () => {
 
 test('an unknown option is an error, and a token is neither sent in clear text nor shown', async () => {
   const [endpoint] = node.endpoints;
-  await (await connect(endpoint, { token: '', ca: undefined, timeoutMs: null })).bucket('b').put('k', 1, { level: null });
+  await (await connect(endpoint, { token: '', ca: undefined, name: null, timeoutMs: Infinity })).bucket('b').put('k', 1, { level: null });
   await assert.rejects(connect(endpoint, { timeout: 1 }), /unknown options: timeout/);
   await assert.rejects(db.bucket('b').get('k', { limit: 1 }), /unknown options: limit/);
+  await assert.rejects(db.bucket('b').get('k', { available: 'false' }), /is a boolean/);
+  await assert.rejects(db.bucket('b').putMany(['ab']), /pairs/);
+  await assert.rejects(db.bucket('b').get('k'.repeat(70_000)), RefusedError);
+  await assert.rejects(connect(endpoint, { ca: 'hidden' }), (error) => !error.stack.includes('hidden'));
   for (const [address, token] of [[`http://${endpoint}`, 'hidden'], [endpoint, 'hidden ö'], [`https://a:hidden@${endpoint}`, undefined]]) {
     await assert.rejects(connect(address, { token }), (error) => error instanceof TypeError && !error.stack.includes('hidden'));
   }
@@ -182,7 +186,13 @@ test('a client leaves a side without a majority, and a killed node', async () =>
   await using cluster = await TestCluster.start({ nodes: 3 });
   const free = (await connect(cluster.addresses.a, PATIENT)).bucket('b');
   const alone = (await cluster.connect({ node: 'a', retryForMs: 0 })).bucket('b');
+  await cluster.run('bucket set cache --available');
+  const cache = (await cluster.connect({ node: 'a', retryForMs: 0 })).bucket('cache');
   await cluster.split('a');
+  for (const list of ['keys', 'items']) {
+    assert.deepEqual(await Array.fromAsync(cache[list]()), []);
+    await assert.rejects(Array.fromAsync(cache[list]({ available: false })), UnavailableError);
+  }
   await assert.rejects(alone.putMany({ k: 0 }), UnavailableError);
   await free.putMany({ k: 1, l: 2 });
   await cluster.heal();

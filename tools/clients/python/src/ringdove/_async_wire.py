@@ -82,7 +82,7 @@ class AsyncConnections:
         try:
             return await connection.send(request)
         finally:
-            if connection.reader.keeps_alive:
+            if connection.reader.keeps_alive and self._idle.get(request.address) is idle:
                 connection.used_at = self._loop.time()
                 idle.append(connection)
             else:
@@ -104,6 +104,6 @@ class AsyncConnections:
         return connection
 
     def close(self) -> None:
-        for idle in self._idle.values():
-            while idle:
-                idle.pop().transport.abort()
+        while self._idle:
+            for connection in self._idle.popitem()[1]:
+                connection.transport.abort()

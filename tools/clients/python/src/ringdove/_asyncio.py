@@ -77,7 +77,8 @@ class AsyncClient:
         return AsyncBucket(self, Operations(self._cluster, self._run, name, codec or JSON, merge, {}).using(options))
 
     async def close(self) -> None:
-        """Closes the connections of the running loop."""
+        """Closes the connections. Further calls are refused, and a watch ends so within ten seconds."""
+        self._cluster.is_closed = True
         if here := self._loops.pop(asyncio.get_running_loop(), None):
             await here.lifetime.aclose()
 

@@ -71,7 +71,10 @@ class PutMany[T]:
 
     def __init__(self, bucket: Operations[T], values: Mapping[Any, T] | Iterable[tuple[Key, T]]) -> None:
         self._bucket = bucket
-        self._unread = deque({key_text(key): bucket.encoded(value) for key, value in dict(values).items()}.items())
+        pairs = list(values.items() if isinstance(values, Mapping) else values)
+        if not all(isinstance(it, tuple | list) for it in pairs):
+            raise TypeError("give a dictionary, or pairs of key and value")
+        self._unread = deque({key_text(key): bucket.encoded(value) for key, value in pairs}.items())
         # The keys that need requests of their own, each with the write that a batch has attempted.
         self._single: deque[tuple[str, bytes, Call | None]] = deque()
         self._may_have_written = False

@@ -62,7 +62,8 @@ class Client:
         return Bucket(self, Operations(self._cluster, self._run, name, codec or JSON, merge, {}).using(options))
 
     def close(self) -> None:
-        """Closes the connections."""
+        """Closes the connections. Further calls are refused, and a watch ends so within ten seconds."""
+        self._cluster.is_closed = True
         self._connections.close()
 
     def __enter__(self) -> Self:
@@ -322,15 +323,13 @@ class Lease(_Handle[LeaseSteps]):
     def __enter__(self) -> Self:
         self.acquire(math.inf)
         self._has_ended = threading.Event()
-        self._keeper = threading.Thread(target=self._keep, name="ringdove-lease", daemon=True)
-        self._keeper.start()
+        threading.Thread(target=self._keep, args=(self._has_ended,), name="ringdove-lease", daemon=True).start()
         return self
 
-    def _keep(self) -> None:
-        while not self._has_ended.wait(self._steps.renewal_pause) and self._client._run(self._steps.keep()):
+    def _keep(self, has_ended: threading.Event) -> None:
+        while not has_ended.wait(self._steps.renewal_pause) and self._client._run(self._steps.keep()):
             pass
 
     def __exit__(self, failure: object, *_: object) -> None:
         self._has_ended.set()
-        self._keeper.join()
         self._client._run(self._steps.leave(failure is not None))

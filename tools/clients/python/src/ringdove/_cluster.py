@@ -19,7 +19,7 @@ from urllib.parse import quote
 
 from ._errors import Error, Refused, Unavailable, UnknownOutcome
 from ._nodes import Node, Nodes, address_of
-from ._values import ConnectOptions, duration, given
+from ._values import ConnectOptions, duration, given, seconds
 from ._wire import CLUSTER, Address, Answer, Connections, NoResponse, Request, Response
 
 # Further attempts wait before they get their node and their timeout. Long polls do not count.
@@ -107,6 +107,14 @@ def _token(text: str) -> str:
     return token
 
 
+def _trusting(ca: str | os.PathLike[str] | None) -> ssl.SSLContext:
+    try:
+        return ssl.create_default_context(cadata=str(ca)) if "-----BEGIN" in str(ca) else ssl.create_default_context(cafile=ca or None)
+    except OSError as error:
+        error.add_note("`ca` must be the output of `ringdove secret certificate`, or a file with it")
+        raise
+
+
 class Cluster:
     """The nodes of a client, and the terms on which it uses them."""
 
@@ -121,12 +129,13 @@ class Cluster:
             raise ValueError("a token is never sent to an http:// endpoint; write HOST:PORT or https://HOST:PORT")
         self.tls = None
         if any(it.tls_name for it in addresses):
-            self.tls = ca if isinstance(ca, ssl.SSLContext) else ssl.create_default_context(cafile=ca or None)
+            self.tls = ca if isinstance(ca, ssl.SSLContext) else _trusting(ca)
         self.nodes = Nodes(addresses, chosen.get("discover", True))
-        self.retry_for: float = chosen.get("retry_for", 30.0)
+        self.retry_for = seconds(chosen.get("retry_for", 30.0))
         self.writer = quote(chosen.get("name", "python"))
         self.process = os.getpid()
-        self._patience: float = chosen.get("timeout", 3.0) + GRACE_SECONDS
+        self.is_closed = False
+        self._patience = seconds(chosen.get("timeout", 3.0)) + GRACE_SECONDS
         self._timeout = f"?timeout={duration(chosen.get('timeout', 3.0))}"
         self._id: bytes | None = None
         self._headers = f"authorization: Bearer {_token(token)}\r\n" if token else ""
@@ -151,6 +160,8 @@ class Cluster:
         failures: dict[Node, Error] = {}
         deadline = backoff = None
         while True:
+            if self.is_closed:
+                raise (Refused if call.in_doubt_since is None else UnknownOutcome)("the client is closed", "closed")
             if self._id is not None and time.monotonic() >= self.nodes.discovery_due:
                 self._discover()
             attempt = Attempt(self, call)
@@ -208,6 +219,8 @@ class Cluster:
         if isinstance(answer, NoResponse):
             return _without_response(answer)
         status, cluster = answer.status, answer.headers.get(CLUSTER)
+        if status in (414, 431):
+            return Refused("the key or the name is too long", "invalid")
         if cluster is None:
             # A proxy may have passed the request on, and an earlier release may have served it.
             kind = Unavailable if 400 <= status < 500 else UnknownOutcome

@@ -23,6 +23,8 @@ class LeaseSteps:
         self.fence: int | None = None
         self.renewal_pause = RENEW_AFTER * seconds(ttl)
         self._bucket = bucket
+        # A renewal or a release has no purpose once the TTL has passed.
+        self._hasty = bucket.using({"retry_for": min(bucket.retry_for, seconds(ttl))})
         self._name = f"{bucket.bucket}/{key_text(key)}"
         self._path = bucket.path("lease", key_text(key))
         self._ttl = ttl
@@ -38,7 +40,7 @@ class LeaseSteps:
         headers = {"idempotency-key": os.urandom(16).hex(), "ringdove-writer": self._bucket.cluster.writer}
         while True:
             # If retries have used up the TTL, a renewal tells whether the lease is still there.
-            if (yield from self._hold("POST", headers, self._bucket.retry_for)) and (self.is_held() or (yield from self.renew())):
+            if (yield from self._hold(self._bucket, "POST", headers)) and (self.is_held() or (yield from self.renew())):
                 return True
             if time.monotonic() >= deadline:
                 return False
@@ -46,19 +48,21 @@ class LeaseSteps:
 
     def renew(self) -> Steps[bool]:
         """Starts the TTL again. False if the lease is lost."""
-        retry_for = min(self._bucket.retry_for, seconds(self._ttl))
-        return self.fence is not None and (yield from self._hold("PUT", {"ringdove-fence": str(self.fence)}, retry_for))
+        return self.fence is not None and (yield from self._hold(self._hasty, "PUT", {"ringdove-fence": str(self.fence)}))
 
     def release(self) -> Steps[None]:
         """Gives the lease up, if this object has acquired it."""
         fence, self.fence, self._valid_until = self.fence, None, -math.inf
         if fence is not None:
-            yield from self._bucket.attempt(Call("DELETE", self._path, "", {"ringdove-fence": str(fence)}, writes=True, expects=("lease_lost",)))
+            yield from self._hasty.attempt(Call("DELETE", self._path, "", {"ringdove-fence": str(fence)}, writes=True, expects=("lease_lost",)))
 
-    def _hold(self, method: str, headers: dict[str, str], retry_for: float) -> Steps[bool]:
+    def _hold(self, bucket: Operations[Any], method: str, headers: dict[str, str]) -> Steps[bool]:
         began, headers = time.monotonic(), headers | {"ringdove-ttl": duration(self._ttl)}
         call = Call(method, self._path, "", headers, writes=True, expects=("lease_held", "lease_lost"))
-        response = yield from self._bucket.cluster.send(call, retry_for)
+        response = yield from bucket.send(call)
+        # A release may have come during a renewal.
+        if method == "PUT" and headers["ringdove-fence"] != str(self.fence):
+            return False
         if response.status == 200:
             self.fence, self._valid_until = response.json()["fence"], began + VALID_FOR * seconds(self._ttl)
         elif method == "PUT":

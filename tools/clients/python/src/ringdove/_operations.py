@@ -30,6 +30,7 @@ from ._values import (
     key_bytes,
     key_text,
     moment,
+    seconds,
 )
 from ._wire import Response
 
@@ -72,7 +73,7 @@ class Operations[T]:
 
     @cached_property
     def retry_for(self) -> float:
-        return float(self.options.get("retry_for", self.cluster.retry_for))
+        return seconds(self.options.get("retry_for", self.cluster.retry_for))
 
     @cached_property
     def reads(self) -> str:
@@ -83,6 +84,11 @@ class Operations[T]:
     def writes(self) -> str:
         """The query of a write."""
         return self._query("w", "available", "local", "strict")
+
+    @cached_property
+    def lists(self) -> str:
+        """The query of a list. It goes without the bucket's policy whenever a read does."""
+        return "&available=true" if self.options.get("available") else "&available=false" if "&r=" in self.reads else ""
 
     def _query(self, level: str, *switches: str) -> str:
         query = "".join(f"&{name}=true" for name in switches if self.options.get(name))

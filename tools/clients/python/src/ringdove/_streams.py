@@ -59,7 +59,7 @@ class Listing:
 
     def __init__(self, bucket: Operations[Any], prefix: Key, start: Key | None = None, limit: int | None = None) -> None:
         self.is_complete = True
-        query = parameters(sorted="true", prefix=prefix, start=start, available="true" if bucket.options.get("available") else None)
+        query = parameters(sorted="true", prefix=prefix, start=start) + bucket.lists
         self._pages = Pages(bucket, bucket.path("kv"), query, limit)
 
     def step(self) -> Steps[list[str] | None]:
@@ -75,7 +75,7 @@ class Items[T]:
 
     def __init__(self, bucket: Operations[T], prefix: Key, start: Key | None, limit: int | None) -> None:
         self._bucket = bucket
-        query = parameters(sorted="true", values="true", prefix=prefix, start=start) + bucket.reads
+        query = parameters(sorted="true", values="true", prefix=prefix, start=start) + bucket.lists + bucket.reads.replace("&available=true", "")
         self._pages = Pages(bucket, bucket.path("kv"), query, limit)
 
     def step(self) -> Steps[list[tuple[str, T]] | None]:

@@ -22,7 +22,7 @@ class RequestOptions(TypedDict, total=False):
     available: bool | None  # Go on with fewer replicas if too few can be reached.
     local: bool | None  # Count only the replicas in the zone of the node.
     strict: bool | None  # A write counts only replicas, and no nodes that keep a hint.
-    retry_for: float | None  # After this many seconds no further attempt begins.
+    retry_for: Seconds | None  # After this many seconds no further attempt begins.
 
 
 class Options(RequestOptions, total=False):
@@ -37,8 +37,8 @@ class ConnectOptions(TypedDict, total=False):
     token: str | None  # An access token, or the text of its file. It turns TLS on.
     ca: str | os.PathLike[str] | ssl.SSLContext | None  # The output of `ringdove secret certificate`. It turns TLS on.
     name: str | None  # Stored with each value, for `ringdove explain`.
-    timeout: float | None  # How many seconds a node may take for one attempt. The default is 3.
-    retry_for: float | None  # The default for all requests but `watch` and `mirror`, which never give up: 30 seconds.
+    timeout: Seconds | None  # How many seconds a node may take for one attempt. The default is 3.
+    retry_for: Seconds | None  # The default for all requests but `watch` and `mirror`, which never give up: 30 seconds.
     discover: bool | None  # With False, the client uses only the endpoints that it was given.
 
 
@@ -46,7 +46,12 @@ def given(options: Mapping[str, object], known: frozenset[str]) -> dict[str, Any
     """The options that are not None."""
     if unknown := options.keys() - known:
         raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
-    return {name: value for name, value in options.items() if value is not None}
+    chosen = {name: value for name, value in options.items() if value is not None}
+    for name, value in chosen.items():
+        # The text "false", as from an environment variable, would turn a switch on.
+        if name in ("available", "local", "strict", "discover") and not isinstance(value, int):
+            raise TypeError(f"`{name}` is True or False, not {type(value).__name__}")
+    return chosen
 
 
 @dataclass(frozen=True)
@@ -144,7 +149,11 @@ def text_in(document: dict[str, Any], name: str) -> str:
 
 
 def seconds(time: Seconds) -> float:
-    return time.total_seconds() if isinstance(time, timedelta) else time
+    if isinstance(time, timedelta):
+        return time.total_seconds()
+    if isinstance(time, bool) or not isinstance(time, int | float):
+        raise TypeError(f"a time is a number of seconds or a timedelta, not {type(time).__name__}")
+    return time
 
 
 def duration(time: Seconds) -> str:
