@@ -125,19 +125,14 @@ fn cart(cluster: &Cluster, nodes: &[usize], arguments: &str) -> String {
 #[ignore = "needs Python"]
 fn the_cart_in_python_keeps_additions_and_removals_through_a_split_and_a_dead_node() {
     let mut cluster = Cluster::start(&[1, 1, 1]);
-    let has_siblings = |cluster: &Cluster, count: usize| {
-        let key = Key::new("carts", b"ann").unwrap();
-        let client = cluster.client(1);
-        let read = client.get(&key).level(Level::All);
-        let read = read.retry_for(TIMEOUT).into_future();
-        assert_eq!(block_on(read).unwrap().values.len(), count);
-    };
     assert_eq!(cart(&cluster, &[0], "ann +book +tea"), "in the cart: book, tea");
     cluster.cut_off_first();
     assert_eq!(cart(&cluster, &[0], "ann -book"), "in the cart: tea");
     assert_eq!(cart(&cluster, &[1], "ann +lamp"), "in the cart: book, lamp, tea");
     cluster.links.heal();
-    has_siblings(&cluster, 2);
+    let (client, key) = (cluster.client(1), Key::new("json:carts", b"ann").unwrap());
+    let read = client.get(&key).level(Level::All).retry_for(TIMEOUT);
+    assert_eq!(block_on(read.into_future()).unwrap().bytes().unwrap(), r#"["tea","lamp"]"#);
     assert_eq!(cart(&cluster, &[1], "ann +pen"), "in the cart: lamp, pen, tea");
     cluster.nodes[0].take().unwrap().kill();
     assert_eq!(cart(&cluster, &[0, 2], "ann -tea +book"), "in the cart: book, lamp, pen");
@@ -147,7 +142,7 @@ fn the_cart_in_python_keeps_additions_and_removals_through_a_split_and_a_dead_no
 #[ignore = "needs Python"]
 fn the_cart_in_python_takes_an_addition_without_any_replica() {
     let cluster = Cluster::start(&[1; 4]);
-    let explain = Question::Explain { bucket: "carts".to_owned(), key: b"ann".to_vec() };
+    let explain = Question::Explain { bucket: "json:carts".to_owned(), key: b"ann".to_vec() };
     let answer = block_on(cluster.client(0).ask(explain));
     let Ok(Answer::Explain(Explanation { owners, names, .. })) = answer else {
         panic!("{answer:?}")

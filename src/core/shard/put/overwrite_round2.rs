@@ -12,8 +12,8 @@
 //! - The client is answered only when enough replicas have the second write.
 //! - No second write begins after the reply or after the client's timeout, because it could replace
 //!   the client's next write.
-//! - A value that was deleted between the two writes is not written again: the second write is then a
-//!   delete. A `GETDEL` that comes too late for that is told of a rival (`core::first_writes`).
+//! - A value that was deleted between the two writes is not written again, and the outcome is then
+//!   unknown. A `GETDEL` that comes too late for that is told of a rival (`core::first_writes`).
 //! - The context stored with a second write contains that write's own dot. A retry recognizes it by
 //!   this mark, and resends it unchanged.
 
@@ -41,8 +41,6 @@ fn second_delta(first: &Delta<Value>, dot: Dot, uncovered: &DotSet) -> Delta<Val
     // No other write has its own dot in its context, so this marks it for `is_second_write`.
     context.insert(dot);
     match first.values.first() {
-        // The value has been deleted meanwhile, and whoever took it must remain the only one.
-        Some((first, _)) if uncovered.contains(*first) => Delta::delete(dot, context),
         // The value is written again. If the second write only removed the reported values, two
         // concurrent overwrites would remove each other and leave nothing.
         Some((_, value)) if holds(Rule::SecondBrings) => {
@@ -87,6 +85,11 @@ impl Puts {
         let mut uncovered = std::mem::take(&mut put.uncovered);
         uncovered.union(&put.delta.context);
         note_first_write(core, &put.key, put.dot, &mut uncovered);
+        // The value has been deleted meanwhile, and whoever took it must remain the only one. To delete
+        // the reported values instead could lose one that was written after that.
+        if put.delta.values.first().is_some_and(|(first, _)| uncovered.contains(*first)) {
+            return self.finish(core, id, put, Outcome::Unknown);
+        }
         // The second write needs a new dot: anti-entropy sends nothing for a dot that a replica
         // already has.
         let reserved = versions::reserve_dot(core, &put.key);

@@ -71,13 +71,17 @@ impl ClusterModel {
     }
 
     fn write_second(&mut self, turn: &mut Turn<'_>, at: usize) {
-        self.counts.second_writes += 1;
-        let slot = Token::of(&turn.model.puts[at].key).slot().number();
-        let dot = turn.model.mint(slot);
         let put = &turn.model.puts[at];
         let (key, first, mut uncovered) = (put.key.clone(), put.dot, put.uncovered.clone());
         uncovered.join(&put.change.context);
         turn.model.note_first(&key, first, &mut uncovered, turn.now);
+        // The value has been deleted. Its reports remain, so the outcome must be unknown.
+        if uncovered.has(first) && !turn.model.puts[at].change.values.is_empty() {
+            return;
+        }
+        self.counts.second_writes += 1;
+        let slot = Token::of(&key).slot().number();
+        let dot = turn.model.mint(slot);
         let put = &mut turn.model.puts[at];
         if put.id.is_none() {
             turn.overtaken.push((put.key.clone(), put.change.clone()));
@@ -87,7 +91,7 @@ impl ClusterModel {
         context.join(&uncovered);
         context.add(dot);
         let mut change = Change { context: context.clone(), ..Change::default() };
-        match put.change.values.values().next().filter(|_| !uncovered.has(first)) {
+        match put.change.values.values().next() {
             Some(value) => {
                 let (bytes, operation) = (value.bytes.clone(), value.operation);
                 let value = Written { bytes, operation, context: context.clone() };
