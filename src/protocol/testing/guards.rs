@@ -48,7 +48,6 @@ const SCRIPTS_BESIDE_HISTORIES: &[(Rule, &str)] = &[
     (Rule::TtlRecordBegan, "a_new_ttl_record_does_not_revive_an_expired_member"),
     (Rule::TtlRecordEnded, "an_ended_ttl_record_spares_a_later_member"),
     (Rule::ExpiryAsksMajority, "a_replica_that_missed_a_ttl_record_deletes_no_member"),
-    (Rule::TakenStaysTaken, "a_value_is_not_taken_before_and_after_its_second_write"),
     (Rule::RivalsAreTold, "two_coordinators_never_give_the_same_reply"),
     (Rule::ReadsStay, "a_quorum_read_never_goes_back"),
     (Rule::RetryOnce, "a_retry_never_takes_effect_twice"),
@@ -59,6 +58,7 @@ const SCRIPTS_BESIDE_HISTORIES: &[(Rule, &str)] = &[
 
 /// Scripts for rules that random histories need too rarely.
 const SCRIPTS_ALONE: &[(Rule, &str)] = &[
+    (Rule::TakenStaysTaken, "a_value_is_not_taken_before_and_after_its_second_write"),
     (Rule::EndFirst, "no_read_sees_a_part_of_a_delete"),
     (Rule::Attempts, "two_attempts_are_two_dots_and_one_value"),
     (Rule::EqualIsTwo, "equal_values_are_two_writes"),
