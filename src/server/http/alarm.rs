@@ -15,9 +15,12 @@ use std::time::{Duration, Instant};
 use futures_lite::future::Boxed;
 use ringdove_io::rt;
 
-/// The running timer, and when it fires. Clones share it.
+/// When a timer fires, and the timer.
+type Timer = (Instant, Boxed<()>);
+
+/// The running timer, if there is one. Clones share it.
 #[derive(Clone, Default)]
-pub(super) struct Alarm(Arc<Mutex<Option<(Instant, Boxed<()>)>>>);
+pub(super) struct Alarm(Arc<Mutex<Option<Timer>>>);
 
 impl Alarm {
     /// Waits until a moment.
