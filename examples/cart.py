@@ -34,7 +34,7 @@ class Cart:
         entry = self.carts.read(self.customer)
         if entry.partial:
             raise ringdove.Unavailable("no replica of the cart can be reached", "level_not_met")
-        # Additions and removals never conflict, so there are no siblings.
+        # Each write of this program only adds or only removes, so none of them conflict.
         [cart] = entry.siblings or [[]]
         # An empty cart is written too. A delete of the key would lose against a concurrent addition,
         # and bring back the whole cart.

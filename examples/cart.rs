@@ -72,7 +72,7 @@ fn articles_in(read: &GetResponse) -> Result<Vec<String>> {
     match read.bytes() {
         Some(cart) => Ok(serde_json::from_slice(cart)?),
         None if read.is_missing() => Ok(Vec::new()),
-        // Additions and removals never conflict, but another program may have changed an article.
+        // The writes of this program merge, but another program may have replaced an article.
         None => Err("the cart has a conflict".into()),
     }
 }
